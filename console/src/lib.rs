@@ -2,19 +2,22 @@
 //! opens it. Everything else the page gets from the Kubernetes API, as its user. This crate never knows how a user logs in; the API
 //! server does that. Start at [`server`]. The page itself is in `web/`, and what is built from it in `bundle/`.
 //!
-//! - **Invariant**: a report is only given to a user who may read everything that it is made from.
-//! - **Invariant**: all readers share a report, so its cost does not grow with their number.
+//! - **Invariant**: a report only holds what its reader may read. The exception is the cluster's name and ID, which every user gets.
+//! - **Invariant**: all readers share a report that goes over all pods, or the summaries that it is made from. So no pod is decoded
+//!   more often because there are more readers, except for the pods of a node whose page is open.
 
 #![forbid(unsafe_code)]
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 #![expect(clippy::result_large_err, reason = "an error ends its request; it is not on a hot path")]
 
 mod bundle;
+mod capacity;
 pub mod command;
 mod forwarder;
 mod incident;
 mod map;
 mod objects;
+mod overview;
 mod page;
 mod raft;
 mod recorder;

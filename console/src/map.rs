@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use k8s_openapi::{api::core::v1::Node, apimachinery::pkg::apis::meta::v1::Time};
+use k8s_openapi::{
+    api::core::v1::{ContainerState, Node},
+    apimachinery::pkg::apis::meta::v1::Time,
+};
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 use trireme_placement::{
     nodes::is_ready,
@@ -32,6 +35,7 @@ pub struct PodPlace {
     /// Empty until it is scheduled.
     node: String,
     state: PodState,
+    is_failing: bool,
 }
 
 #[derive(Clone, Copy, Serialize)]
@@ -64,10 +68,29 @@ struct Spec {
 }
 
 #[derive(Default, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 struct PodStatus {
     phase: String,
     conditions: Vec<Condition>,
+    init_container_statuses: Vec<ContainerStatus>,
+    container_statuses: Vec<ContainerStatus>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ContainerStatus {
+    state: ContainerState,
+}
+
+impl ContainerStatus {
+    /// Whether the container has crashed, or cannot be started. Lists show such a pod in red, and so does the map.
+    fn is_failing(&self) -> bool {
+        if let Some(end) = &self.state.terminated {
+            return end.exit_code != 0;
+        }
+        let reason = self.state.waiting.as_ref().and_then(|waiting| waiting.reason.as_deref());
+        !matches!(reason, None | Some("ContainerCreating" | "PodInitializing"))
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -88,7 +111,12 @@ impl PodPlace {
         } else {
             PodState::NotReady
         };
-        (!matches!(status.phase.as_str(), "Succeeded" | "Failed")).then_some(Self { node: spec.node_name, state })
+        if matches!(status.phase.as_str(), "Succeeded" | "Failed") {
+            return None;
+        }
+        let mut containers = status.init_container_statuses.iter().chain(&status.container_statuses);
+        let is_failing = matches!(state, PodState::NotReady) && containers.any(ContainerStatus::is_failing);
+        Some(Self { node: spec.node_name, state, is_failing })
     }
 }
 
@@ -128,6 +156,8 @@ struct Counts {
     ready: usize,
     not_ready: usize,
     terminating: usize,
+    /// These are among the pods that are not ready.
+    failing: usize,
 }
 
 #[derive(Serialize)]
@@ -135,6 +165,7 @@ struct PodEntry<'a> {
     namespace: &'a str,
     name: &'a str,
     state: PodState,
+    failing: bool,
 }
 
 impl<'a> Map<'a> {
@@ -142,7 +173,7 @@ impl<'a> Map<'a> {
         let has_names = pods.iter().count() <= NAMED_PODS_LIMIT;
         let mut on_node: HashMap<&str, (Counts, Vec<PodEntry<'a>>)> = HashMap::new();
         let not_ready: HashSet<&str> = nodes.iter().filter(|(_, node)| !node.is_ready).map(|(name, _)| name).collect();
-        for (path, PodPlace { node, state }) in pods.iter() {
+        for (path, PodPlace { node, state, is_failing }) in pods.iter() {
             let (counts, named) = on_node.entry(node).or_default();
             // The pods of a lost machine keep their condition `Ready` for a while, but get no traffic.
             let state =
@@ -152,8 +183,14 @@ impl<'a> Map<'a> {
                 PodState::NotReady => counts.not_ready += 1,
                 PodState::Terminating => counts.terminating += 1,
             }
+            counts.failing += usize::from(*is_failing);
             if has_names {
-                named.extend(path.split_once('/').map(|(namespace, name)| PodEntry { namespace, name, state }));
+                named.extend(path.split_once('/').map(|(namespace, name)| PodEntry {
+                    namespace,
+                    name,
+                    state,
+                    failing: *is_failing,
+                }));
             }
         }
         let mut by_name: BTreeMap<&str, ZoneEntry<'a>> = BTreeMap::new();
@@ -187,21 +224,11 @@ impl<'a> Map<'a> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use serde_json::{Value, json};
     use trireme_primitives::zones::ZONE_LABEL;
-    use trireme_storage::model::Revision;
 
     use super::*;
-
-    fn summaries<T>(objects: Vec<(String, Value)>, summarize: fn(&[u8]) -> Option<T>) -> Summaries<T> {
-        let objects: Vec<(Arc<str>, String)> =
-            objects.into_iter().map(|(path, object)| (path.into(), object.to_string())).collect();
-        let mut summaries = Summaries::default();
-        summaries.update(objects.iter().map(|(path, json)| (path, Revision(1), json.as_bytes())), summarize);
-        summaries
-    }
+    use crate::objects::summaries;
 
     fn map(pods: Vec<(String, Value)>) -> Value {
         let ready = json!({ "conditions": [{ "type": "Ready", "status": "True" }] });
@@ -223,8 +250,11 @@ mod tests {
             ("x/runs", json!({ "spec": on_n1, "status": ready })),
             ("x/waits", json!({ "spec": {} })),
         ];
-        let counts = |count| json!({ "ready": count, "notReady": 0, "terminating": count });
-        let named = json!([{ "namespace": "x", "name": "ends", "state": "terminating" }, { "namespace": "x", "name": "runs", "state": "ready" }]);
+        let counts = |count| json!({ "ready": count, "notReady": 0, "terminating": count, "failing": 0 });
+        let named = json!([
+            { "namespace": "x", "name": "ends", "state": "terminating", "failing": false },
+            { "namespace": "x", "name": "runs", "state": "ready", "failing": false },
+        ]);
         let n1 = json!({ "name": "n1", "ready": true, "cordoned": false, "counts": counts(1), "pods": named });
         let n2 = json!({ "name": "n2", "ready": false, "cordoned": true, "counts": counts(0), "pods": [] });
         let zones = json!([
@@ -232,6 +262,24 @@ mod tests {
             { "name": "a", "state": "Lost", "since": null, "masters": ["m1"], "evacuation": null, "links": [], "nodes": [n1] },
         ]);
         assert_eq!(map(pods.map(|(path, pod)| (path.to_owned(), pod)).to_vec()), json!({ "zones": zones, "unscheduled": 1 }));
+    }
+
+    #[test]
+    fn a_pod_is_failing_if_a_container_crashes_or_cannot_start() {
+        let cases = [
+            ("containerStatuses", json!({ "waiting": { "reason": "CrashLoopBackOff" } }), true),
+            ("containerStatuses", json!({ "waiting": { "reason": "ContainerCreating" } }), false),
+            ("containerStatuses", json!({ "running": {} }), false),
+            ("initContainerStatuses", json!({ "terminated": { "exitCode": 1 } }), true),
+            ("initContainerStatuses", json!({ "terminated": { "exitCode": 0 } }), false),
+        ];
+        for (field, state, is_failing) in cases {
+            let pod = json!({ "spec": { "nodeName": "n1" }, "status": { field: [{ "state": state }] } });
+            let map = map(vec![("x/web".to_owned(), pod)]);
+            let node = &map["zones"][1]["nodes"][0];
+            assert_eq!(node["pods"][0]["failing"], is_failing, "{state}");
+            assert_eq!(node["counts"]["failing"], usize::from(is_failing), "{state}");
+        }
     }
 
     #[test]

@@ -17,6 +17,12 @@ pub fn cached<K: Resource>(view: &ConsoleView) -> Vec<Arc<CachedObject>> {
     view.cached_objects(K::GROUP, K::URL_PATH_SEGMENT)
 }
 
+/// The JSON of the object with this path, among those that [`cached`] has returned.
+pub fn find<'a>(objects: &'a [Arc<CachedObject>], path: &str) -> Option<&'a [u8]> {
+    let position = objects.binary_search_by(|object| (*object.path).cmp(path)).ok()?;
+    Some(&objects[position].json)
+}
+
 pub fn decode<T: DeserializeOwned>(json: &[u8]) -> Option<T> {
     serde_json::from_slice(json)
         .inspect_err(|error| tracing::debug!(%error, "failed to decode an object"))
@@ -56,6 +62,15 @@ impl<T> Summaries<T> {
     pub fn iter(&self) -> impl Iterator<Item = (&str, &T)> {
         self.0.iter().filter_map(|(path, _, summary)| Some((&**path, summary.as_ref()?)))
     }
+}
+
+/// Takes the objects with their paths, in order.
+#[cfg(test)]
+pub fn summaries<T>(objects: Vec<(String, serde_json::Value)>, summarize: fn(&[u8]) -> Option<T>) -> Summaries<T> {
+    let objects: Vec<(Arc<str>, String)> = objects.into_iter().map(|(path, object)| (path.into(), object.to_string())).collect();
+    let mut summaries = Summaries::default();
+    summaries.update(objects.iter().map(|(path, json)| (path, Revision(1), json.as_bytes())), summarize);
+    summaries
 }
 
 #[cfg(test)]

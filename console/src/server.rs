@@ -5,7 +5,7 @@ use std::{collections::VecDeque, net::SocketAddr, sync::Arc};
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::Response;
-use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::{Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use parking_lot::Mutex;
 use trireme_apiserver::{CachedObject, Console, ConsoleView, UserInfo};
 use trireme_consensus::Consensus;
@@ -16,11 +16,11 @@ use trireme_scheduler::risks::{Cluster, Risk};
 
 use crate::{
     bundle::Bundle,
+    capacity::{ClusterCapacity, NodeCapacity, PodAllocation, PodResources, namespace_allocation},
     map::{Map, NodeSummary, PodPlace},
-    objects::{Summaries, cached, list, require_list},
-    page::{
-        Settings, {self},
-    },
+    objects::{Summaries, cached, decode, find, list, require_list},
+    overview::{NAMING_NAMESPACE, Overview},
+    page::{self, Settings},
     raft,
     recorder::Recorder,
     shared_report::{SharedReport, to_json},
@@ -34,32 +34,42 @@ const MASTERS_LIMIT: usize = 32;
 const RISKS_LIMIT: usize = 500;
 /// The map takes at most a tenth of a core, when all pods change all the time.
 const MAP_LIFETIME_FACTOR: u32 = 10;
+/// The capacity report decodes whole pods, but only those that have changed. It takes at most a twentieth of a core.
+const CAPACITY_LIFETIME_FACTOR: u32 = 20;
 /// The risks decode every pod each time. They take at most a fiftieth of a core.
 const RISKS_LIFETIME_FACTOR: u32 = 50;
 
 pub struct MasterConsole {
     name: String,
+    cluster_id: String,
     bundle: Bundle,
     consensus: Arc<Consensus>,
     /// Also those that no longer serve, since their pages still run. The one that was seen last is first.
     masters: Mutex<VecDeque<SocketAddr>>,
     recorder: Recorder,
     summaries: Arc<Mutex<(Summaries<NodeSummary>, Summaries<PodPlace>)>>,
+    node_capacities: Arc<Mutex<Summaries<NodeCapacity>>>,
+    pod_allocations: Arc<Mutex<Summaries<PodAllocation>>>,
     map: SharedReport,
+    capacity: SharedReport,
     risks: SharedReport,
     raft: SharedReport,
 }
 
 impl MasterConsole {
-    pub fn new(name: &str, consensus: Arc<Consensus>, clock: Arc<dyn Clock>) -> Self {
+    pub fn new(name: &str, cluster_id: &str, consensus: Arc<Consensus>, clock: Arc<dyn Clock>) -> Self {
         Self {
             name: name.to_owned(),
+            cluster_id: cluster_id.to_owned(),
             bundle: Bundle::from_environment(),
             recorder: Recorder::new(name.to_owned(), consensus.clone(), clock),
             consensus,
             masters: Mutex::default(),
             summaries: Arc::default(),
+            node_capacities: Arc::default(),
+            pod_allocations: Arc::default(),
             map: SharedReport::new(MAP_LIFETIME_FACTOR),
+            capacity: SharedReport::new(CAPACITY_LIFETIME_FACTOR),
             risks: SharedReport::new(RISKS_LIFETIME_FACTOR),
             // It only waits for the other members.
             raft: SharedReport::new(0),
@@ -90,6 +100,55 @@ impl MasterConsole {
             to_json(&Map::new(&list(&view), nodes, pods))
         };
         self.map.get(on_own_thread(make)).await
+    }
+
+    /// A user who may not list the zones gets none.
+    async fn overview(&self, view: &ConsoleView, user: &UserInfo) -> Result<Bytes, Status> {
+        let may_list_zones = require_list::<Zone>(view, user).await.is_ok();
+        let zones = if may_list_zones { list(view) } else { Vec::new() };
+        let namespace: Option<Namespace> = find(&cached::<Namespace>(view), NAMING_NAMESPACE).and_then(decode);
+        to_json(&Overview::new(&self.cluster_id, namespace.as_ref(), &zones))
+    }
+
+    async fn cluster_capacity(&self, view: ConsoleView) -> Result<Bytes, Status> {
+        let nodes = self.node_capacities.clone();
+        let pods = self.pod_allocations.clone();
+        let make = move || {
+            let mut nodes = nodes.lock();
+            let mut pods = pods.lock();
+            update(&mut nodes, &cached::<Node>(&view), NodeCapacity::of);
+            update(&mut pods, &cached::<Pod>(&view), PodAllocation::of);
+            to_json(&ClusterCapacity::new(&list(&view), &nodes, &pods))
+        };
+        self.capacity.get(on_own_thread(make)).await
+    }
+
+    async fn namespace_capacity(&self, view: ConsoleView, namespace: String) -> Result<Bytes, Status> {
+        let pods = self.pod_allocations.clone();
+        on_own_thread(move || {
+            let mut pods = pods.lock();
+            update(&mut pods, &cached::<Pod>(&view), PodAllocation::of);
+            to_json(&namespace_allocation(&namespace, &pods))
+        })
+        .await
+    }
+
+    /// The resources of each pod on the node.
+    async fn node_capacity(&self, view: ConsoleView, node: String) -> Result<Bytes, Status> {
+        let pods = self.pod_allocations.clone();
+        on_own_thread(move || {
+            let mut pods = pods.lock();
+            let objects = cached::<Pod>(&view);
+            update(&mut pods, &objects, PodAllocation::of);
+            let mut on_node = Vec::new();
+            for (path, pod) in pods.iter() {
+                if pod.node() == node {
+                    on_node.extend(find(&objects, path).and_then(PodResources::of));
+                }
+            }
+            to_json(&on_node)
+        })
+        .await
     }
 
     async fn risks(&self, view: ConsoleView) -> Result<Bytes, Status> {
@@ -146,7 +205,20 @@ impl Console for MasterConsole {
     }
 
     async fn report(&self, view: &ConsoleView, user: &UserInfo, name: &str) -> Result<Bytes, Status> {
+        if let Some(namespace) = name.strip_prefix("capacity/namespaces/") {
+            view.require_list_in(user, "", "pods", namespace).await?;
+            return self.namespace_capacity(view.clone(), namespace.to_owned()).await;
+        }
+        if let Some(node) = name.strip_prefix("capacity/nodes/") {
+            require_list::<Pod>(view, user).await?;
+            return self.node_capacity(view.clone(), node.to_owned()).await;
+        }
         match name {
+            "overview" => self.overview(view, user).await,
+            "capacity" => {
+                require_map(view, user).await?;
+                self.cluster_capacity(view.clone()).await
+            }
             "map" => {
                 require_map(view, user).await?;
                 self.map(view.clone()).await

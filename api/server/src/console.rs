@@ -40,7 +40,13 @@ impl ConsoleView {
     /// # Errors
     /// 403 unless the user may list the resource in the whole cluster.
     pub async fn require_list(&self, user: &UserInfo, group: &str, resource: &str) -> Result<(), Status> {
-        self.access.require(user, &Attributes { verb: "list", group, resource, ..Attributes::default() }).await
+        self.require_list_in(user, group, resource, "").await
+    }
+
+    /// # Errors
+    /// 403 unless the user may list the resource in this namespace.
+    pub async fn require_list_in(&self, user: &UserInfo, group: &str, resource: &str, namespace: &str) -> Result<(), Status> {
+        self.access.require(user, &Attributes { verb: "list", group, resource, namespace, ..Attributes::default() }).await
     }
 
     /// # Errors

@@ -1,4 +1,4 @@
-//! The resources that a pod requests.
+//! The requests and limits of a whole pod.
 
 use std::collections::BTreeMap;
 
@@ -15,14 +15,30 @@ pub type Amounts = BTreeMap<String, Quantity>;
 /// The requests for the scheduler. They are the sum over containers and sidecars, or the peak during initialization if that is
 /// higher, plus the overhead of the pod (KEP-753, KEP-688). Requests of the pod itself replace the sum (KEP-2837).
 pub fn pod_requests(spec: &PodSpec) -> Amounts {
+    let mut total = pod_total(spec, requests);
+    add(&mut total, &overhead(spec));
+    total
+}
+
+/// The limits as `kubectl describe node` sums them up: like the requests, except that the overhead only raises a limit that is set.
+/// A container without a limit adds nothing, so the pod may use more than this.
+pub fn pod_limits(spec: &PodSpec) -> Amounts {
+    let mut total = pod_total(spec, limits);
+    let mut overhead = overhead(spec);
+    overhead.retain(|name, _| total.get(name).is_some_and(|limit| !limit.is_zero()));
+    add(&mut total, &overhead);
+    total
+}
+
+fn pod_total(spec: &PodSpec, amounts_of: fn(Option<&ResourceRequirements>) -> Amounts) -> Amounts {
     let mut total = Amounts::new();
     for container in &spec.containers {
-        add(&mut total, &requests(container.resources.as_ref()));
+        add(&mut total, &amounts_of(container.resources.as_ref()));
     }
     let mut sidecars = Amounts::new();
     let mut highest = Amounts::new();
     for container in spec.init_containers.iter().flatten() {
-        let mut step = requests(container.resources.as_ref());
+        let mut step = amounts_of(container.resources.as_ref());
         if is_sidecar(container) {
             add(&mut total, &step);
             add(&mut sidecars, &step);
@@ -38,11 +54,9 @@ pub fn pod_requests(spec: &PodSpec) -> Amounts {
         raise(&mut highest, &step);
     }
     raise(&mut total, &highest);
-    for (name, amount) in requests(spec.resources.as_ref()) {
+    for (name, amount) in amounts_of(spec.resources.as_ref()) {
         total.insert(name, amount);
     }
-    let overhead = spec.overhead.as_ref().map(parse_all).unwrap_or_default();
-    add(&mut total, &overhead);
     total
 }
 
@@ -53,6 +67,14 @@ pub fn is_sidecar(container: &Container) -> bool {
 
 fn requests(resources: Option<&ResourceRequirements>) -> Amounts {
     resources.and_then(|resources| resources.requests.as_ref()).map(parse_all).unwrap_or_default()
+}
+
+fn limits(resources: Option<&ResourceRequirements>) -> Amounts {
+    resources.and_then(|resources| resources.limits.as_ref()).map(parse_all).unwrap_or_default()
+}
+
+fn overhead(spec: &PodSpec) -> Amounts {
+    spec.overhead.as_ref().map(parse_all).unwrap_or_default()
 }
 
 /// Quantities are validated before an object is stored, so invalid ones are ignored here.
@@ -80,6 +102,17 @@ mod tests {
 
     fn shown(amounts: &Amounts) -> String {
         amounts.iter().map(|(name, amount)| format!("{name}={amount}")).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn the_overhead_raises_only_the_limits_that_are_set() {
+        let sidecar = json!({ "name": "s", "restartPolicy": "Always", "resources": { "limits": { "cpu": "500m" } } });
+        let spec = json!({
+            "containers": [{ "name": "c", "resources": { "requests": { "memory": "1Gi" }, "limits": { "cpu": "1" } } }],
+            "initContainers": [sidecar],
+            "overhead": { "cpu": "250m", "memory": "64Mi" },
+        });
+        assert_eq!(shown(&pod_limits(&serde_json::from_value(spec).unwrap())), "cpu=1750m");
     }
 
     #[test]

@@ -131,7 +131,8 @@ impl Servers {
         if let Some(managed) = managed {
             routes = routes.merge(managed.routes(consensus, api_settings.node_client.tunnels.clone()));
         }
-        let console = console_name.map(|name| Arc::new(MasterConsole::new(&name, consensus.clone(), Arc::new(SystemClock))));
+        let console =
+            console_name.map(|name| Arc::new(MasterConsole::new(&name, &cluster_id, consensus.clone(), Arc::new(SystemClock))));
         let added = (routes, console.clone());
         let api_server = create_api_server(consensus, added, api_settings);
         let tasks = TaskTracker::new();
