@@ -202,7 +202,7 @@ test-storage: packages-test build ## Use NFS and iSCSI volumes of real servers, 
 	cargo xtask guest bash tests/storage/servers.sh
 
 .PHONY: test-console
-test-console: packages-test build ## Compare the console's bundle with a new build, log in by OpenID Connect, run a drill, and take screenshots
+test-console: packages-test build ## Compare the console's bundle with a new build, run its long tests in Chromium, and take screenshots
 	cargo xtask console compare
 	@$(if $(AS_ROOT),sudo -v)
 	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e -- --ignored console::long::

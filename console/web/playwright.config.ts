@@ -1,5 +1,5 @@
 // The specs need a running local cluster with three masters, three nodes and the image demo:1. TRIREME_BIN, TRIREME_DATA_DIR and
-// KUBECONFIG name it. `kubectl` and `chromium` must be on PATH.
+// KUBECONFIG name it. `kubectl`, `helm` and `chromium` must be on PATH.
 
 import { existsSync } from "node:fs";
 import { delimiter, join } from "node:path";
@@ -26,7 +26,7 @@ export default defineConfig({
   expect: { timeout: WAIT_MS },
   use: {
     actionTimeout: WAIT_MS,
-    viewport: { width: 1360, height: 860 },
+    viewport: { width: 1366, height: 768 },
     reducedMotion: "reduce",
     screenshot: "only-on-failure",
     // The masters' certificates come from the cluster's own authority.

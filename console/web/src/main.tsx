@@ -9,6 +9,8 @@ import { forgetNamespace } from "./access/namespace";
 import { reconnections, watchConnection } from "./api/connection";
 import { queryClient, repeatStalledPolls } from "./api/poll";
 import { session } from "./api/session";
+import { shareSession } from "./api/tabs";
+import { closeAllPanels } from "./drawer/panels";
 import { App } from "./frame/App";
 import { stopAllLists } from "./live/registry";
 import { resumeLogin } from "./login/login";
@@ -18,6 +20,7 @@ import "./ui/base.css";
 
 function forgetDataAfterLogout(): void {
   if (!session.get()) {
+    closeAllPanels();
     stopAllLists();
     queryClient.clear();
     forgetNamespace();
@@ -29,6 +32,7 @@ async function start(root: HTMLElement): Promise<void> {
   followSystemTheme();
   session.subscribe(forgetDataAfterLogout);
   reconnections.subscribe(() => void repeatStalledPolls());
+  shareSession();
   void watchConnection();
   await resumeLogin();
   createRoot(root).render(

@@ -14,9 +14,10 @@ fn run_in_browser(script: &str) {
     isolated_network::enter();
     let cluster = Cluster::start_with(Pods::Real, 3, &["--netns", "masters"]);
     image::load_built(&cluster, demo::IMAGE, &image::busybox());
-    // `cargo xtask console` puts a Node.js there if this machine's is too old.
+    // `cargo xtask console` puts a Node.js there if this machine's is too old, and `cargo xtask packages test` puts Helm there.
     let own_path = env::var_os("PATH").unwrap_or_default();
-    let path = env::join_paths([cache::folder().join("node/bin")].into_iter().chain(env::split_paths(&own_path)));
+    let tools = ["node/bin", "helm/bin"].map(|tool| cache::folder().join(tool));
+    let path = env::join_paths(tools.into_iter().chain(env::split_paths(&own_path)));
     let status = Command::new("npm")
         .args(["run", "--silent", script])
         .current_dir(std::env::current_dir().unwrap().join("../console/web"))

@@ -130,7 +130,7 @@ test("a large cluster", async ({ browser, forwarder, page }) => {
 
   await logIn(page, forwarder.origin);
   await expect(page.locator(".map-risks").first()).toBeVisible();
-  await page.screenshot({ path: "screenshots/light/large-map.png" });
+  await page.screenshot({ path: "screenshots/light-1366/large-map.png" });
   const work = await countPageWork(page);
   const start = await page.evaluate(() => performance.now());
   await open(page, "/list/pods?namespace=default");
@@ -149,7 +149,7 @@ test("a large cluster", async ({ browser, forwarder, page }) => {
     `${median(gaps).toFixed(0)} ms, ${gaps[Math.floor(gaps.length * 0.95)]?.toFixed(0)} ms`,
   );
   report("Memory of the page's process", `${(await rendererMebibytes(browser)).toFixed(0)} MiB`);
-  await page.screenshot({ path: "screenshots/light/large-list.png" });
+  await page.screenshot({ path: "screenshots/light-1366/large-list.png" });
   await page.goto("about:blank");
 
   await measureLoad(browser, forwarder.origin, cluster);

@@ -47,7 +47,13 @@ test("a node is drained and uncordoned", async ({ admin: page }) => {
     kubectl("get", "pods", "-A", "--field-selector", `spec.nodeName=${node}`, "-o", "name");
   expect(await podsOnNode()).toContain("pod/demo-");
   await open(page, `/object/nodes/-/${node}`);
-  await act(page, "Drain");
+  await act(page, "Drain", async (dialog) => {
+    await expect(dialog).toContainText("This cordons the node");
+    // The catalogue has an emptyDir, and may run here.
+    for (const consent of await dialog.getByLabel("Evict these too").all()) {
+      await consent.check();
+    }
+  });
   await expect(page.getByText(`${node} is drained`)).toBeVisible();
   expect(await podsOnNode()).toBe("");
   await page.keyboard.press("Escape");

@@ -2,11 +2,20 @@ import { button, expect, heading, open, replaceLine, test } from "../support/fix
 import { allPages, show } from "../support/pages";
 import { photograph } from "../support/screenshots";
 
-test("every page fits a narrow screen, and is readable in the dark theme", async ({ admin: page }) => {
+test("every page is readable in both themes, on a laptop and on a phone", async ({ admin: page }) => {
   for (const shown of await allPages()) {
     await show(page, shown);
     await photograph(page, shown.name);
   }
+
+  await page.getByRole("button", { name: /^Close Shell/ }).click();
+  await open(page, "/list/persistentvolumeclaims?namespace=");
+  await page.getByLabel("Select all").check();
+  await photograph(page, "selection");
+  await button(page, "Delete").click();
+  await expect(page.getByRole("table", { name: "Plan" })).toContainText("reclaim policy is Retain");
+  await photograph(page, "plan");
+  await button(page, "Cancel").click();
 
   await open(page, "/object/deployments.apps/shop/web/yaml");
   await button(page, "Edit").click();

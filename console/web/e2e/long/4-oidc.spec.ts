@@ -65,6 +65,16 @@ test("a login with OpenID Connect uses PKCE, returns to its page, and renews its
     const first = await token();
     await expect.poll(token).not.toBe(first);
 
+    // A second tab gets each new token from the first one, and never the refresh token.
+    const second = await page.context().newPage();
+    await second.goto(`${forwarder.origin}/console/kinds`);
+    await expect(heading(second, "All kinds")).toBeVisible();
+    const stored = (): Promise<string> => second.evaluate(() => JSON.stringify(sessionStorage));
+    const borrowed = await stored();
+    await expect.poll(stored).not.toBe(borrowed);
+    expect(await stored()).toMatch(/^(?!.*refresh_token).*isBorrowed/);
+    await second.close();
+
     // As a laptop that sleeps for longer than a token lasts, and then does not reach the provider at once.
     const providerUrls = `${provider.issuer.url}/**`;
     await page.route(providerUrls, (route) => route.abort());

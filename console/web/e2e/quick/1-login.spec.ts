@@ -1,12 +1,12 @@
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
-import { kubectl, loginLink, tokenOf } from "../support/cluster";
-import { button, expect, heading, open, test } from "../support/fixtures";
+import { APPLICATION, inApplication, kubectl, loginLink, tokenOf } from "../support/cluster";
+import { button, expect, heading, link, open, pageLink, region, test } from "../support/fixtures";
 import { expectAccessible, runningPod } from "../support/pages";
 
 test("a link logs in once, and logging out ends its session", async ({ page, context, forwarder }) => {
-  const link = await loginLink(forwarder.origin);
-  await page.goto(link);
+  const address = await loginLink(forwarder.origin);
+  await page.goto(address);
   await expect(heading(page, "Map")).toBeVisible();
   expect(page.url()).toBe(`${forwarder.origin}/console/`);
   expect(await context.cookies()).toEqual([]);
@@ -20,7 +20,7 @@ test("a link logs in once, and logging out ends its session", async ({ page, con
   await expect(heading(page, "Log in to Trireme")).toBeVisible();
   await expect.poll(listNodes).toBe(401);
 
-  await page.goto(link);
+  await page.goto(address);
   await expect(page.getByRole("alert")).toContainText("This link was already used");
   await expectAccessible(page, "login");
 });
@@ -42,7 +42,7 @@ test("a user who may only view one namespace is offered only that", async ({ pag
   await expect(page.getByRole("tab", { name: "Logs" })).toBeVisible();
   await page.getByRole("tab", { name: "YAML" }).click();
   await expect(page.getByRole("textbox", { name: "YAML" })).toContainText("kind: Pod");
-  await expect(page.getByRole("tab", { name: "Shell" })).toHaveCount(0);
+  await expect(button(page, "Shell")).toHaveCount(0);
   await expect(page.getByRole("button", { name: /Edit|Delete/ })).toHaveCount(0);
 
   await open(page, "/list/pods");
@@ -84,4 +84,47 @@ test("neither another site nor a page behind the proxy can use the login", async
   const framing = page.waitForEvent("console", (message) => message.text().includes("frame-ancestors"));
   await page.setContent(`<iframe src="${forwarder.origin}/console/"></iframe>`);
   await framing;
+});
+
+test("a new tab shares the login and the logout, and the header names the cluster", async ({ admin: page, context }) => {
+  await page.getByRole("button", { name: /^Cluster \w{8}$/ }).click();
+  await page.getByRole("dialog").getByLabel("Name").fill("production-eu-central");
+  await button(page.getByRole("dialog"), "Rename").click();
+  await expect(page).toHaveTitle("Map · production-eu-central · Trireme");
+
+  const opening = context.waitForEvent("page");
+  await pageLink(page, "Nodes").click({ modifiers: ["Control"] });
+  const second = await opening;
+  await expect(link(second, "node-1")).toBeVisible();
+  await second.getByRole("button", { name: /^User / }).click();
+  await second.getByRole("menuitem", { name: "Log out" }).click();
+  await expect(heading(page, "Log in to Trireme")).toBeVisible();
+});
+
+test("a narrow role gets no Helm values and no report, and polls what it may not watch", async ({ page, forwarder }) => {
+  await inApplication("create", "serviceaccount", "reader");
+  await inApplication("create", "role", "reader", "--verb=get,list", "--resource=pods");
+  await inApplication("create", "rolebinding", "reader", "--role=reader", `--serviceaccount=${APPLICATION}:reader`);
+  const token = await tokenOf(APPLICATION, "reader");
+  const report = (name: string) =>
+    page.request.get(`${forwarder.origin}/console/api/${name}`, { headers: { Authorization: `Bearer ${token}` } });
+  for (const name of ["capacity", "capacity/nodes/node-1", "capacity/namespaces/shop", "capacity/namespaces/"]) {
+    expect((await report(name)).status(), name).toBe(403);
+  }
+  expect((await (await report("overview")).json()).zones).toEqual([]);
+
+  let watches = 0;
+  page.on("websocket", () => {
+    watches += 1;
+  });
+  await page.goto(`${forwarder.origin}/console/`);
+  await page.getByLabel("Token").fill(token);
+  await button(page, "Log in with the token").click();
+  await expect(region(page, "Capacity")).toContainText("54m requested");
+  await inApplication("run", "a-late-pod", "--image=demo:1", "--restart=Never", "--command", "--", "true");
+  await expect(link(page, "a-late-pod")).toBeVisible();
+  expect(watches).toBe(1);
+
+  await open(page, `/helm/${APPLICATION}/payments`);
+  await expect(page.getByText("Helm keeps its releases in Secrets, which your roles do not allow")).toBeVisible();
 });

@@ -1,4 +1,4 @@
-import { kubectl } from "../support/cluster";
+import { APPLICATION, kubectl } from "../support/cluster";
 import { act, button, expect, heading, open, region, replaceLine, test } from "../support/fixtures";
 import { expectAccessible, runningPod } from "../support/pages";
 
@@ -65,9 +65,12 @@ test("a Deployment is edited through a conflict and a diff, and rolled back", as
 
   await act(page, "Roll back", (dialog) => expect(dialog.getByLabel("Revision 1")).toBeChecked());
   await expect.poll(() => deploymentField(grace)).toBe("1");
+  await page.getByRole("tab", { name: "Timeline" }).click();
+  const current = page.getByRole("listitem").filter({ hasText: "Revision 3 (current)" });
+  await expect(current).toContainText(/Back to the template of revision 1\..*terminationGracePeriodSeconds21/);
 });
 
-test("names, values, events and logs stay text, and a Secret is hidden until asked for", async ({ admin: page }) => {
+test("names, values, events, logs and notes stay text, and a Secret is hidden until asked for", async ({ admin: page }) => {
   const injected = page.locator("main img");
   await open(page, "/list/roles.rbac.authorization.k8s.io?namespace=shop");
   await page.getByRole("link", { name: MARKUP }).click();
@@ -88,6 +91,11 @@ test("names, values, events and logs stay text, and a Secret is hidden until ask
   await page.getByLabel("Search the log").fill(MARKUP);
   await expect(log.locator(".code-match").nth(1)).toHaveText(MARKUP);
   await expect(log).not.toContainText("started on");
+  await expect(injected).toHaveCount(0);
+
+  await open(page, `/helm/${APPLICATION}/payments`);
+  await button(page, "Show notes").click();
+  await expect(page.getByText(`${MARKUP} in the notes`)).toBeVisible();
   await expect(injected).toHaveCount(0);
 
   const secret = new RegExp(`correct-horse|${btoa("correct-horse")}`);

@@ -3,7 +3,8 @@
 import { readdirSync } from "node:fs";
 import type { Page } from "@playwright/test";
 import { kubectl, trireme } from "../support/cluster";
-import { expect, logIn, open, region, test } from "../support/fixtures";
+import { expect, link, logIn, open, pageLink, region, taskTest as test } from "../support/fixtures";
+import { expectReadable } from "../support/layout";
 import { expectAccessible } from "../support/pages";
 
 /** The page fetches its other parts soon after the first picture, from the master that has served it. */
@@ -48,16 +49,29 @@ test("the map shows how the pods of a zone move when it is cut off", async ({ ad
   await expect(page.getByRole("link", readyPods)).toHaveCount(6);
   await expect(region(page, zone).getByRole("link", readyPods)).not.toHaveCount(0);
 
+  await kubectl("-n", "shop", "set", "env", "deployment/web", "POOL_SIZE=500");
+  await kubectl("-n", "shop", "rollout", "status", "deployment/web");
   await waitForAllParts(page);
   await trireme("cut", zone);
   try {
     await expect(region(page, zone).getByText("Lost", { exact: true })).toBeVisible();
     await expect(region(page, zone).getByRole("link", readyPods)).toHaveCount(0);
     await expect(page.getByRole("link", readyPods)).toHaveCount(6);
-    await page.getByRole("link", { name: "Last incident" }).click();
+    await pageLink(page, "Pods").click();
+    await expect(page.getByRole("alert").filter({ hasText: "Outage" })).toContainText(`${zone} is lost`);
+    await expect(page.locator(".cluster-name .tone-danger")).toBeVisible();
+    await expectReadable(page, "an outage");
+    await link(page, "See the incident").click();
     await expect(page.getByRole("table", { name: "Changes" })).toContainText(`${zone} is lost`);
     await expectAccessible(page, "incident");
   } finally {
     await trireme("heal");
   }
+});
+
+test("what changed before the outage?", async ({ task: page }) => {
+  await pageLink(page, "Deployments").click();
+  await link(page, "web").click();
+  await page.getByRole("tab", { name: "Timeline" }).click();
+  await expect(page.getByRole("list", { name: "Timeline" })).toContainText(/ZoneLost.*\(current\).*env\[POOL_SIZE\].*500/);
 });

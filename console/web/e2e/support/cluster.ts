@@ -5,6 +5,7 @@ import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
+import { expect } from "@playwright/test";
 
 export function required(variable: string): string {
   const value = process.env[variable];
@@ -27,6 +28,13 @@ export function kubectl(...words: string[]): Promise<string> {
   return run("kubectl", words);
 }
 
+/** The namespace of `application.yaml`. */
+export const APPLICATION = "storefront-production";
+
+export function inApplication(...words: string[]): Promise<string> {
+  return kubectl("-n", APPLICATION, ...words);
+}
+
 /** As `kubectl create token`, which the kubectl of Debian 12 lacks. */
 export async function tokenOf(namespace: string, account: string): Promise<string> {
   const path = `/api/v1/namespaces/${namespace}/serviceaccounts/${account}/token`;
@@ -35,11 +43,22 @@ export async function tokenOf(namespace: string, account: string): Promise<strin
   return JSON.parse((await creating).stdout).status.token;
 }
 
+export function pathOf(file: string): string {
+  return fileURLToPath(new URL(file, import.meta.url));
+}
+
+/** Playwright calls this again after a spec has failed. */
 export async function applySamples(): Promise<void> {
-  const files = ["../../../../docs/getting-started/demo.yaml", "samples.yaml"].map((file) =>
-    fileURLToPath(new URL(file, import.meta.url)),
-  );
+  const files = ["../../../../docs/getting-started/demo.yaml", "samples.yaml"].map(pathOf);
   await kubectl("apply", "--validate=false", ...files.flatMap((file) => ["-f", file]));
+  // The route needs its CRD to be established.
+  await expect(() => kubectl("apply", "--validate=false", "-f", pathOf("application.yaml"))).toPass({ timeout: 60_000 });
+  if ((await inApplication("get", "secrets", "-l", "owner=helm", "-o", "name")) === "") {
+    const release = ["upgrade", "--install", "-n", APPLICATION, "payments", pathOf("chart"), "--set=password=open-sesame"];
+    await run("helm", release);
+    await run("helm", [...release, "--set=currency=USD"]);
+  }
+  await inApplication("rollout", "status", "deployment/storefront-catalogue-service");
 }
 
 export interface Forwarder {

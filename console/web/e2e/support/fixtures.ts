@@ -70,6 +70,30 @@ export const test = testWithoutSamples.extend({
   ],
 });
 
+const MAX_CLICKS = 3;
+
+/** `task` is the administrator's first page. The spec fails if it takes more than three clicks from there. */
+export const taskTest = test.extend<{ task: Page }>({
+  task: async ({ admin: page }, use) => {
+    const clicks = await page.evaluateHandle(() => {
+      const counter = { count: 0 };
+      addEventListener("pointerdown", () => counter.count++, { capture: true });
+      return counter;
+    });
+    await use(page);
+    expect(await clicks.evaluate(({ count }) => count), "the clicks that the task took").toBeLessThanOrEqual(MAX_CLICKS);
+  },
+});
+
+export function link(within: Page | Locator, name: string): Locator {
+  return within.getByRole("link", { name, exact: true });
+}
+
+/** A link in the sidebar. */
+export function pageLink(page: Page, name: string): Locator {
+  return link(page.getByRole("navigation", { name: "Pages" }), name);
+}
+
 export function heading(page: Page, name: string): Locator {
   return page.getByRole("heading", { level: 1, name, exact: true });
 }

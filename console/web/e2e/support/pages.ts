@@ -2,7 +2,7 @@
 
 import AxeBuilder from "@axe-core/playwright";
 import type { Page } from "@playwright/test";
-import { kubectl } from "./cluster";
+import { APPLICATION, inApplication, kubectl } from "./cluster";
 import { expect, open } from "./fixtures";
 
 export interface ConsolePage {
@@ -21,26 +21,46 @@ export async function runningPod(): Promise<string> {
 export async function allPages(): Promise<ConsolePage[]> {
   const pod = `/object/pods/shop/${await runningPod()}`;
   const deployment = "/object/deployments.apps/shop/web";
+  const object = (id: string, name: string): string => `/object/${id}/${APPLICATION}/${name}`;
+  const catalogue = "storefront-catalogue-service";
+  const selector = `app.kubernetes.io/name=${catalogue}`;
+  const cataloguePod = await inApplication("get", "pods", "-l", selector, "-o", "jsonpath={.items[0].metadata.name}");
   const pages = [
     ["map", "/", ".map-risks"],
     ["raft", "/raft", ".uplot"],
     ["incident", "/incident", ".uplot, .pf-v6-c-empty-state"],
     ["drills", "/drills", "table, .pf-v6-c-empty-state"],
     ["drill-start", "/drills?start=zone-b", "option[value=zone-c]"],
-    ["workloads", "/workloads?namespace=shop", "table[aria-label=Pods] a"],
+    ["workloads", `/workloads?namespace=${APPLICATION}`, "table[aria-label=Pods] a"],
     ["kinds", "/kinds?namespace=shop", ".kind-groups a"],
     ["search", "/search?q=web&namespace=shop", "text=/found in/"],
-    ["list", "/list/pods?namespace=", "tbody a"],
+    ["pods", "/list/pods?namespace=", "table[aria-label=Pods] a"],
+    ["events", "/list/events?namespace=", "table[aria-label=Events] a"],
+    ["nodes", "/list/nodes", "table[aria-label=Nodes] .meter"],
+    ["zones", "/list/zones.trireme.io", "table[aria-label=Zones] .meter"],
+    ["namespaces", "/list/namespaces", "table[aria-label=Namespaces] .meter"],
+    ["services", "/list/services?namespace=", "table[aria-label=Services] a"],
+    ["helm", "/helm?namespace=", "text=payment-gateway"],
+    ["release", `/helm/${APPLICATION}/payments`, "text=Install complete"],
+    ["apply", "/apply", ".cm-line"],
     ["create", "/create/configmaps?namespace=shop", ".cm-line"],
-    ["pod", "/object/pods/shop/checkout", "table[aria-label=Events]"],
-    ["deployment", deployment, "table[aria-label=Pods] a"],
+    ["pod", object("pods", cataloguePod), "table[aria-label=Volumes]"],
+    ["deployment", object("deployments.apps", "storefront-recommendation-engine"), "text=Go to the pod"],
+    ["timeline", `${object("deployments.apps", "storefront-recommendation-engine")}/timeline`, ".timeline > li"],
+    ["cronjob", object("cronjobs.batch", "storefront-monthly-invoice-reconciliation-and-export"), "text=Europe/Athens"],
+    ["service", object("services", catalogue), "table[aria-label=Ports] .status"],
+    ["ingress", object("ingresses.networking.k8s.io", "storefront-public-website"), "text=does not exist"],
+    ["route", object("httproutes.gateway.networking.k8s.io", "storefront-catalogue-preview"), "text=X-Channel"],
+    ["claim", object("persistentvolumeclaims", "data-storefront-order-history-database-0"), "text=Used by"],
+    ["node", "/object/nodes/-/node-1", "table[aria-label=Resources]"],
     ["logs", `${deployment}/logs`, "text=started on"],
     ["related", `${deployment}/related`, ".related-box a"],
     ["yaml", `${deployment}/yaml`, ".cm-line"],
-    ["shell", `${pod}/shell`, ".xterm-rows >> text=#"],
     ["metrics", "/object/nodes/-/node-1/metrics", ".uplot"],
     ["secret", "/object/secrets/shop/database", ".data-value"],
     ["not-found", "/nowhere", ".pf-v6-c-empty-state"],
+    // The drawer stays open, so this comes last.
+    ["shell", `${pod}/shell`, ".xterm-rows >> text=#"],
   ];
   return pages.map(([name = "", address = "", loaded = ""]) => ({ name, address, loaded }));
 }

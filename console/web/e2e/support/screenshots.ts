@@ -1,28 +1,27 @@
-// Pictures for a person to look at. They go to the folder `screenshots`.
+// Pictures for a person to look at. They go to the directory `screenshots`.
 
 import type { Page } from "@playwright/test";
-import { expect } from "./fixtures";
+import { expectReadable, LAPTOP, PHONE, resize } from "./layout";
 import { expectAccessible } from "./pages";
 
-const WIDE = { width: 1360, height: 860 };
+/** A page scrolls inside the window, so a picture of all of it needs a taller window. */
+const MAX_HEIGHT_PX = 2600;
 
-const LOOKS = [
-  { name: "dark", colorScheme: "dark", size: WIDE },
-  { name: "narrow", colorScheme: "light", size: { width: 390, height: 860 } },
-  { name: "light", colorScheme: "light", size: WIDE },
-] as const;
-
-/** Also checks the contrast of the dark theme, and that a narrow page does not scroll sideways. */
+/** Takes both themes at both widths, and checks each of them. It ends with the light theme at the laptop's width. */
 export async function photograph(page: Page, name: string): Promise<void> {
-  for (const look of LOOKS) {
-    await page.emulateMedia({ colorScheme: look.colorScheme });
-    await page.setViewportSize(look.size);
-    await page.evaluate(() => new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve))));
-    await page.screenshot({ path: `screenshots/${look.name}/${name}.png`, animations: "disabled" });
-    const overflow = await page.locator("main").evaluate((main) => main.scrollWidth - main.clientWidth);
-    expect.soft(overflow, `the overflow of ${name}, ${look.name}`).toBe(0);
-    if (look.name === "dark") {
-      await expectAccessible(page, `${name}, dark`);
+  await expectReadable(page, name);
+  for (const colorScheme of ["dark", "light"] as const) {
+    await page.emulateMedia({ colorScheme });
+    for (const size of [PHONE, LAPTOP]) {
+      await resize(page, size);
+      const below = await page.locator("main").evaluate((main) => main.scrollHeight - main.clientHeight);
+      // The drawer takes its height from the window's.
+      if ((await page.locator(".drawer").count()) === 0) {
+        await resize(page, { width: size.width, height: Math.min(size.height + below, MAX_HEIGHT_PX) });
+      }
+      await page.screenshot({ path: `screenshots/${colorScheme}-${size.width}/${name}.png`, animations: "disabled" });
+      await expectAccessible(page, `${name}, ${colorScheme}, at ${size.width} pixels`);
     }
   }
+  await resize(page, LAPTOP);
 }

@@ -30,6 +30,18 @@ function useRules(namespace: string | undefined): Loaded<SubjectRulesReviewStatu
   });
 }
 
+/** Asks the server about one action. */
+export async function reviewAccess(
+  { verb, resource, subresource, namespace, name }: Action,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const scope = resource.isNamespaced ? namespace : undefined;
+  const resourceAttributes = { verb, group: resource.group, resource: resource.plural, subresource, namespace: scope, name };
+  return (
+    (await review<SelfSubjectAccessReview>("SelfSubjectAccessReview", { resourceAttributes }, signal)).status?.allowed ?? false
+  );
+}
+
 /** `undefined` until the answer is there. */
 export function useCan(action: Action): boolean | undefined {
   const { verb, resource, subresource, name } = action;
@@ -38,14 +50,17 @@ export function useCan(action: Action): boolean | undefined {
   const isAllowed = rules.data && rulesAllow(rules.data.resourceRules ?? [], action);
   // A webhook cannot list its rules, so it is asked about each action.
   const mustAsk = !isAllowed && (rules.data ? rules.data.incomplete : rules.error !== undefined);
-  const spec = { resourceAttributes: { verb, group: resource.group, resource: resource.plural, subresource, namespace, name } };
   const answer = usePoll({
-    key: ["access", spec],
-    load: async (signal) => (await review<SelfSubjectAccessReview>("SelfSubjectAccessReview", spec, signal)).status?.allowed,
+    key: ["access", verb, resource.group, resource.plural, subresource, namespace, name],
+    load: (signal) => reviewAccess(action, signal),
     intervalMs: REVIEW_INTERVAL_MS,
     isEnabled: mustAsk === true,
   });
-  return mustAsk ? answer.data : isAllowed;
+  if (!mustAsk) {
+    return isAllowed;
+  }
+  // Pages wait for the answer, so one that cannot be had counts as no.
+  return answer.data ?? (answer.error ? false : undefined);
 }
 
 /** For pages that ask about many kinds at once. Where the rules are not all known, it says yes. */

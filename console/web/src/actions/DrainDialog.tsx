@@ -18,8 +18,8 @@ import { SmallTable } from "../ui/SmallTable";
 import { WhenLoaded } from "../ui/States";
 import { Status } from "../ui/Status";
 import type { Tone } from "../ui/tone";
-import type { ActionProps } from "./dialogs";
 import { planDrain } from "./drain";
+import type { ActionProps } from "./open";
 
 const REFUSED_EVICTION_WAIT_MS = 3000;
 
@@ -55,7 +55,7 @@ async function evict(pod: Pod, signal: AbortSignal, report: (progress: Progress)
   }
 }
 
-export function DrainDialog({ resource, object, onClose }: ActionProps): ReactElement {
+export function DrainDialog({ resource, objects: [object], onClose }: ActionProps): ReactElement {
   const { name } = object.metadata;
   const pods = useObjects(podsOf(object));
   const plan = planDrain(pods.data ?? []);
@@ -83,7 +83,7 @@ export function DrainDialog({ resource, object, onClose }: ActionProps): ReactEl
         ? ` It has ${counted(plan.evicted.length, "pod")} that arrived during the drain, so drain it again.`
         : "";
     return (
-      <Dialog title={`Draining ${name}`} cancel={isDone ? "Close" : "Stop draining"} isWide onConfirm={drain} onClose={onClose}>
+      <Dialog title={`Draining ${name}`} cancel={isDone ? "Close" : "Stop draining"} isWide onClose={onClose}>
         <Alert
           variant={isDone ? "success" : "info"}
           isInline
@@ -95,6 +95,7 @@ export function DrainDialog({ resource, object, onClose }: ActionProps): ReactEl
           label="Evictions"
           rows={started}
           rowKey={keyOf}
+          mainColumn="State"
           columns={{ Pod: keyOf, State: (pod) => <Status {...stateOf(pod)} /> }}
         />
       </Dialog>

@@ -2,7 +2,8 @@
 
 import { connection, probeNow } from "./connection";
 import { ApiError, NoAnswerError } from "./errors";
-import { renewOrEndSession, session } from "./session";
+import { endSession, session, tokenRenewal } from "./session";
+import { askForNewToken } from "./tabs";
 
 const DEFAULT_TIME_LIMIT_MS = 20_000;
 
@@ -11,10 +12,11 @@ const UNKNOWN_OUTCOME = `${NO_ANSWER} The change may or may not have been made, 
 
 export const MERGE_PATCH = "application/merge-patch+json";
 export const STRATEGIC_PATCH = "application/strategic-merge-patch+json";
+export const APPLY_PATCH = "application/apply-patch+yaml";
 export const JSON_PATCH = "application/json-patch+json";
 
 export interface RequestOptions {
-  method?: "GET" | "POST" | "PATCH" | "DELETE";
+  method?: "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
   body?: unknown;
   contentType?: string;
   accept?: string;
@@ -35,6 +37,18 @@ function headersOf(options: RequestOptions, token: string | null | undefined): H
     headers.set("Content-Type", options.contentType ?? "application/json");
   }
   return headers;
+}
+
+/** A token can expire before its renewal is due, while the tab or the machine sleeps. */
+async function renewOrEndSession(refusedToken: string): Promise<void> {
+  const { issuer, isBorrowed } = session.get() ?? {};
+  if (isBorrowed) {
+    await askForNewToken();
+  }
+  const renewal = issuer && (await tokenRenewal.get()?.(issuer));
+  if (!renewal?.isUnanswered && session.get()?.token === refusedToken) {
+    endSession("Your login has expired. Log in again.");
+  }
 }
 
 export async function requestText(path: string, options: RequestOptions = {}): Promise<string> {

@@ -31,6 +31,7 @@ export const SECRETS = defineResource<Secret>("v1", "secrets", "Secret", "Namesp
 export const CONFIG_MAPS = defineResource<ConfigMap>("v1", "configmaps", "ConfigMap", "Namespaced");
 export const CLAIMS = defineResource("v1", "persistentvolumeclaims", "PersistentVolumeClaim", "Namespaced");
 export const VOLUMES = defineResource("v1", "persistentvolumes", "PersistentVolume", "Cluster");
+export const REPLICATION_CONTROLLERS = defineResource("v1", "replicationcontrollers", "ReplicationController", "Namespaced");
 export const DEPLOYMENTS = defineResource("apps/v1", "deployments", "Deployment", "Namespaced");
 export const STATEFUL_SETS = defineResource("apps/v1", "statefulsets", "StatefulSet", "Namespaced");
 export const DAEMON_SETS = defineResource("apps/v1", "daemonsets", "DaemonSet", "Namespaced");

@@ -23,6 +23,11 @@ export function groupKind(object: { apiVersion: string; kind: string }): string 
   return `${groupOf(object.apiVersion)}/${object.kind}`;
 }
 
+/** Whether objects of this kind can select pods. */
+export function selectsPods({ group, kind }: { group: string; kind: string }): boolean {
+  return `${group}/${kind}` in SELECTOR_PATHS || KINDS_WITH_LABEL_MAP.includes(`${group}/${kind}`);
+}
+
 export function podSelector(object: KubeObject): LabelSelector | null {
   if (KINDS_WITH_LABEL_MAP.includes(groupKind(object))) {
     const labels = valueAt(object, "spec.selector");

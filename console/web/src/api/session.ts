@@ -5,7 +5,11 @@ import { createStore } from "../lib/store";
 const STORAGE_KEY = "trireme.session";
 
 export interface Session {
+  /** The same in all tabs that share the login. */
+  id: string;
   token: string;
+  /** Whether the login comes from another tab. */
+  isBorrowed?: boolean;
   /** Set after a login with OpenID Connect. */
   issuer?: Issuer;
 }
@@ -31,6 +35,13 @@ export function startSession(started: Session): void {
   session.set(started);
 }
 
+export function replaceToken(token: string): void {
+  const current = session.get();
+  if (current) {
+    startSession({ ...current, token });
+  }
+}
+
 export function endSession(problem: string | null): void {
   // This also removes the refresh token of OpenID Connect.
   sessionStorage.clear();
@@ -47,12 +58,3 @@ export interface Renewal {
 
 /** Replaces a token that has expired, if the kind of login allows that. */
 export const tokenRenewal = createStore<((issuer: Issuer) => Promise<Renewal>) | null>(null);
-
-/** A token can expire before its renewal is due, while the tab or the machine sleeps. */
-export async function renewOrEndSession(refusedToken: string): Promise<void> {
-  const issuer = session.get()?.issuer;
-  const renewal = issuer && (await tokenRenewal.get()?.(issuer));
-  if (!renewal?.isUnanswered && session.get()?.token === refusedToken) {
-    endSession("Your login has expired. Log in again.");
-  }
-}

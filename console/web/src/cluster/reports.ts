@@ -6,17 +6,22 @@ import type { Loaded } from "../api/types";
 
 const LIVE_INTERVAL_MS = 1000;
 const SLOW_INTERVAL_MS = 5000;
+const OVERVIEW_INTERVAL_MS = 2000;
 const RIGHTS_INTERVAL_MS = 60_000;
+const SHORT_ID_CHARACTERS = 8;
 const TIME_LIMIT_MS = 8000;
 
 export type ZoneState = "Healthy" | "Degraded" | "Unreachable" | "Lost" | "Recovering";
 export type PodState = "ready" | "notReady" | "terminating";
-export type PodCounts = Record<PodState, number>;
+/** The failing pods are among those that are not ready. */
+export type PodCounts = Record<PodState | "failing", number>;
 
 export interface MapPod {
   namespace: string;
   name: string;
   state: PodState;
+  /** Whether a container has crashed, or cannot start. */
+  failing: boolean;
 }
 
 export interface MapNode {
@@ -109,9 +114,34 @@ export interface Incident {
   seconds: IncidentSecond[];
 }
 
-function useReport<T>(name: string, intervalMs: number): Loaded<T> {
+export interface OverviewZone {
+  name: string;
+  state: ZoneState;
+  nodes: number;
+  readyNodes: number;
+  isEvacuated: boolean;
+}
+
+export interface Overview {
+  id: string;
+  name: string | null;
+  /** Empty for a user who may not list the zones. */
+  zones: OverviewZone[];
+}
+
+export function useReport<T>(name: string, intervalMs: number, isEnabled = true): Loaded<T> {
   const load = (signal: AbortSignal): Promise<T> => request(`/console/api/${name}`, { signal, timeLimitMs: TIME_LIMIT_MS });
-  return usePoll({ key: ["report", name], load, intervalMs });
+  return usePoll({ key: ["report", name], load, intervalMs, isEnabled });
+}
+
+export function useOverview(): Loaded<Overview> {
+  return useReport("overview", OVERVIEW_INTERVAL_MS);
+}
+
+/** A cluster that nobody has named goes by the start of its ID. */
+export function useClusterName(): string | undefined {
+  const overview = useOverview().data;
+  return overview && (overview.name ?? `Cluster ${overview.id.slice(0, SHORT_ID_CHARACTERS)}`);
 }
 
 export function useClusterMap(): Loaded<ClusterMap> {
@@ -122,17 +152,16 @@ export function useRisks(): Loaded<ZoneRisks[]> {
   return useReport("risks", SLOW_INTERVAL_MS);
 }
 
-export function useRaftGroup(): Loaded<RaftGroup> {
-  return useReport("raft", LIVE_INTERVAL_MS);
+export function useRaftGroup(intervalMs = LIVE_INTERVAL_MS): Loaded<RaftGroup> {
+  return useReport("raft", intervalMs);
 }
 
-export function useIncident(): Loaded<Incident | null> {
-  return useReport("incident", 2 * LIVE_INTERVAL_MS);
+export function useIncident(intervalMs = 2 * LIVE_INTERVAL_MS): Loaded<Incident | null> {
+  return useReport("incident", intervalMs);
 }
 
 export function useMaySeeRaft(): boolean {
-  const load = async (signal: AbortSignal): Promise<boolean> => Boolean(await request("/console/api/raft", { signal }));
-  return usePoll({ key: ["may see raft"], load, intervalMs: RIGHTS_INTERVAL_MS }).data ?? false;
+  return useRaftGroup(RIGHTS_INTERVAL_MS).data !== undefined;
 }
 
 export function zoneTitle(name: string | null): string {

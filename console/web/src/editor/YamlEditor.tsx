@@ -14,17 +14,17 @@ import type { KindSchema, Schema } from "./schema";
 
 const helpSlot = new Compartment();
 
-function useSchema(resource: Resource): KindSchema | undefined {
-  const path = `/openapi/v3${groupVersionPath(resource)}`;
+function useSchema(resource: Resource | undefined): KindSchema | undefined {
+  const path = resource ? `/openapi/v3${groupVersionPath(resource)}` : "";
   const load = async (signal: AbortSignal): Promise<KindSchema | null> => {
     const definitions =
       (await request<{ components?: { schemas?: Record<string, Schema> } }>(path, { signal })).components?.schemas ?? {};
     const root = Object.values(definitions).find((schema) =>
-      schema["x-kubernetes-group-version-kind"]?.some(({ group, kind }) => group === resource.group && kind === resource.kind),
+      schema["x-kubernetes-group-version-kind"]?.some(({ group, kind }) => group === resource?.group && kind === resource.kind),
     );
     return root ? { root, definitions } : null;
   };
-  return usePoll({ key: ["schema", path, resource.kind], load }).data ?? undefined;
+  return usePoll({ key: ["schema", path, resource?.kind], load, isEnabled: resource !== undefined }).data ?? undefined;
 }
 
 /** Replaces only the part that differs, so that the cursor and the scroll position stay. */
@@ -45,7 +45,8 @@ function setText(view: EditorView, text: string): void {
 }
 
 interface YamlEditorProps {
-  resource: Resource;
+  /** Without it, the editor has no help from a schema. */
+  resource?: Resource;
   text: string;
   /** Without it, the text cannot be changed. */
   onChange?: (text: string) => void;

@@ -6,7 +6,7 @@ import type { EditorState, Extension } from "@codemirror/state";
 import { hoverTooltip, type Tooltip } from "@codemirror/view";
 import { type Document, isMap, isNode, isScalar } from "yaml";
 import { findMistakes, type KindSchema, type Path, pathOfLastLine, schemaAt } from "./schema";
-import { toDocument } from "./text";
+import { toDocument, toDocuments } from "./text";
 
 function pathAt(state: EditorState, position: number): Path {
   return pathOfLastLine(state.sliceDoc(0, position).split("\n"));
@@ -62,7 +62,8 @@ function rangeOf(document: Document, path: Path): { from: number; to: number } {
 function check(text: string, kind: KindSchema | undefined): Diagnostic[] {
   const document = toDocument(text);
   if (document.errors.length > 0 || !kind) {
-    return document.errors.map(({ pos: [from, to], message }) => ({
+    const errors = kind ? document.errors : toDocuments(text).flatMap((each) => each.errors);
+    return errors.map(({ pos: [from, to], message }) => ({
       from: Math.min(from, text.length),
       to: Math.min(to, text.length),
       severity: "error",

@@ -47,5 +47,5 @@ test("YAML means what it means to kubectl, and texts survive it", () => {
   });
   const tricky = { data: ["yes", "010", "1e3", "", "null", "a: b", "two\nlines\n", " x", "~"] };
   expect(fromYaml(toYaml(tricky))).toEqual(tricky);
-  expect(() => fromYaml("a: 1\n---\nb: 2")).toThrow("more than one object");
+  expect(() => fromYaml("a: 1\n---\nb: 2")).toThrow("takes one object");
 });

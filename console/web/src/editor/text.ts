@@ -1,6 +1,6 @@
 // Objects as YAML, and back. No I/O.
 
-import { type Document, parseDocument, stringify, type Tags } from "yaml";
+import { type Document, parseAllDocuments, parseDocument, stringify, type Tags } from "yaml";
 import type { KubeObject } from "../api/types";
 import { isObject, type JsonObject } from "../lib/json";
 
@@ -19,13 +19,21 @@ export function toDocument(text: string): Document {
   return parseDocument(text, YAML_OPTIONS);
 }
 
+export function toDocuments(text: string): Document[] {
+  return [...parseAllDocuments(text, YAML_OPTIONS)];
+}
+
 /** Fails with a message for the user. */
 export function fromYaml(text: string): JsonObject {
   const document = toDocument(text);
   const [error] = document.errors;
   if (error) {
-    const reason = error.code === "MULTIPLE_DOCS" ? "it has more than one object" : error.message.split(":\n")[0];
-    throw new Error(`The YAML is not valid: ${reason}.`);
+    const isSeveral = error.code === "MULTIPLE_DOCS";
+    throw new Error(
+      isSeveral
+        ? "This editor takes one object. Use Apply YAML in the header for several."
+        : `The YAML is not valid: ${error.message.split(":\n")[0]}.`,
+    );
   }
   const value: unknown = document.toJS();
   if (!isObject(value)) {

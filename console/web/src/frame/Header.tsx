@@ -10,7 +10,7 @@ import {
   MastheadToggle,
   MenuToggle,
 } from "@patternfly/react-core";
-import { MoonIcon, SearchIcon, SunIcon, UserIcon } from "@patternfly/react-icons";
+import { MoonIcon, PlusIcon, SearchIcon, SunIcon, UserIcon } from "@patternfly/react-icons";
 import { type ReactElement, useEffect, useState } from "react";
 import { Link, useNavigate } from "react-router";
 import { useIdentity } from "../access/identity";
@@ -18,8 +18,8 @@ import { connection } from "../api/connection";
 import { useStore } from "../lib/store";
 import { logOut } from "../login/login";
 import logo from "../ui/logo.svg";
-import { Status } from "../ui/Status";
 import { chooseTheme, theme } from "../ui/theme";
+import { ClusterName } from "./ClusterName";
 
 /** Behind a balancer, it changes with the connection. So screen readers do not announce it. */
 function ServingMaster(): ReactElement {
@@ -30,10 +30,9 @@ function ServingMaster(): ReactElement {
       aria-live="off"
       aria-label="Master that serves the page"
       title="The master that serves the page"
-      className="serving"
+      className="serving subtle when-wide"
     >
-      {state === "disconnected" && <Status text="disconnected" tone="danger" />}
-      {state !== "disconnected" && config && <Status text={config.master} tone={state === "connected" ? "success" : "warning"} />}
+      {state === "disconnected" ? "disconnected" : config?.master}
     </span>
   );
 }
@@ -120,7 +119,11 @@ export function Header({
         </MastheadBrand>
       </MastheadMain>
       <MastheadContent className="header-content">
+        <ClusterName />
         <SearchButton />
+        <Link to="/apply" className="apply-link" aria-label="Apply YAML">
+          <PlusIcon /> <span className="when-wide">Apply YAML</span>
+        </Link>
         <ServingMaster />
         <Button
           variant="plain"

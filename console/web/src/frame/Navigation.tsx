@@ -6,7 +6,7 @@ import { Link, useLocation } from "react-router";
 import { useNamespace } from "../access/namespace";
 import { useMayList } from "../access/rights";
 import { findById, useDiscovery } from "../api/discovery";
-import { NODES, PODS, pluralTitle } from "../api/resources";
+import { NODES, PODS, pluralTitle, SECRETS } from "../api/resources";
 import { useMaySeeRaft } from "../cluster/reports";
 import { DRILLS, ZONES } from "../drills/drill";
 import { inNamespace, listAddress } from "../ui/addresses";
@@ -19,10 +19,14 @@ interface Entry {
 /** Each group is a list of resources. All others are under "All kinds". */
 const COMMON_RESOURCES = {
   Cluster: ["nodes", "namespaces", "events"],
-  Workloads: ["pods", "deployments.apps", "statefulsets.apps", "jobs.batch"],
+  Workloads: ["pods", "deployments.apps", "statefulsets.apps", "daemonsets.apps", "jobs.batch", "cronjobs.batch"],
   Resources: ["services", "ingresses.networking.k8s.io", "configmaps", "secrets", "persistentvolumeclaims"],
-  Machines: ["machinegroups.trireme.io", "providers.trireme.io"],
-  Federation: ["memberclusters.trireme.io", "placements.trireme.io"],
+  "Machines and federation": [
+    "machinegroups.trireme.io",
+    "providers.trireme.io",
+    "memberclusters.trireme.io",
+    "placements.trireme.io",
+  ],
 };
 
 function useGroups(): Record<string, Entry[]> {
@@ -38,10 +42,9 @@ function useGroups(): Record<string, Entry[]> {
       .filter((resource) => mayList?.(resource))
       .map((resource) => ({ title: pluralTitle(resource), address: listAddress(resource, namespace) }));
 
+  const map = mayListEverywhere && [NODES, PODS, ZONES].every(mayListEverywhere) ? [{ title: "Map", address: "/" }] : [];
+  const helm = mayList?.(SECRETS) ? [{ title: "Helm releases", address: inNamespace("/helm", namespace) }] : [];
   const zones: Entry[] = [];
-  if (mayListEverywhere && [NODES, PODS, ZONES].every(mayListEverywhere)) {
-    zones.push({ title: "Map", address: "/" });
-  }
   if (maySeeRaft) {
     zones.push({ title: "Raft group", address: "/raft" });
   }
@@ -52,11 +55,15 @@ function useGroups(): Record<string, Entry[]> {
     zones.push({ title: "Drills", address: "/drills" });
   }
   return {
-    Cluster: [...zones, ...lists(COMMON_RESOURCES.Cluster)],
-    Workloads: [{ title: "Overview", address: inNamespace("/workloads", namespace) }, ...lists(COMMON_RESOURCES.Workloads)],
-    Resources: [...lists(COMMON_RESOURCES.Resources), { title: "All kinds", address: "/kinds" }],
-    Machines: lists(COMMON_RESOURCES.Machines),
-    Federation: lists(COMMON_RESOURCES.Federation),
+    Cluster: [...map, ...lists(COMMON_RESOURCES.Cluster), { title: "All kinds", address: "/kinds" }],
+    Workloads: [
+      { title: "Overview", address: inNamespace("/workloads", namespace) },
+      ...lists(COMMON_RESOURCES.Workloads),
+      ...helm,
+    ],
+    Resources: lists(COMMON_RESOURCES.Resources),
+    Availability: zones,
+    "Machines and federation": lists(COMMON_RESOURCES["Machines and federation"]),
   };
 }
 

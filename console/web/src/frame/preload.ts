@@ -8,10 +8,12 @@ export function preloadSoon(): () => void {
     void Promise.allSettled([
       import("../editor/YamlTab"),
       import("../editor/CreatePage"),
-      import("../logs/LogsTab"),
+      import("../apply/ApplyPage"),
+      import("../helm/ReleasePage"),
+      import("../logs/Logs"),
       import("../plot/UPlotChart"),
       import("../related/RelatedTab"),
-      import("../terminal/ShellTab"),
+      import("../terminal/Shell"),
       document.fonts.load('1em "Console Mono"'),
     ]);
   }, PRELOAD_AFTER_MS);

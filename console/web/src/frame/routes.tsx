@@ -6,6 +6,7 @@ import { isForbidden } from "../api/errors";
 import { useClusterMap } from "../cluster/reports";
 import { DrillPage } from "../drills/DrillPage";
 import { DrillsPage } from "../drills/DrillsPage";
+import { ReleasesPage } from "../helm/ReleasesPage";
 import { IncidentPage } from "../incident/IncidentPage";
 import { KindsPage } from "../lists/KindsPage";
 import { ListPage } from "../lists/ListPage";
@@ -17,6 +18,8 @@ import { SearchPage } from "../search/SearchPage";
 import { Empty } from "../ui/States";
 import { View } from "../ui/View";
 
+const ApplyPage = lazy(() => import("../apply/ApplyPage"));
+const ReleasePage = lazy(() => import("../helm/ReleasePage"));
 const CreatePage = lazy(() => import("../editor/CreatePage"));
 
 function FirstPage(): ReactElement {
@@ -44,6 +47,9 @@ export function Pages(): ReactElement {
       <Route path="drills" element={<DrillsPage />} />
       <Route path="drills/:name" element={<DrillPage />} />
       <Route path="workloads" element={<WorkloadsPage />} />
+      <Route path="helm" element={<ReleasesPage />} />
+      <Route path="helm/:namespace/:name" element={<ReleasePage />} />
+      <Route path="apply" element={<ApplyPage />} />
       <Route path="kinds" element={<KindsPage />} />
       <Route path="search" element={<SearchPage />} />
       <Route path="list/:resource" element={<ListPage />} />

@@ -93,6 +93,7 @@ function Timeline({ incident }: { incident: Incident }): ReactElement {
           label="Changes"
           rows={changesOf(incident)}
           rowKey={({ time, text }) => time + text}
+          mainColumn="Change"
           columns={{
             Second: (change) => change.second,
             Time: (change) => formatClock(change.time),

@@ -30,6 +30,10 @@ export function secondOf(incident: Incident, time: string): number {
   return Math.round((Date.parse(time) - Date.parse(incident.began)) / 1000) + 0;
 }
 
+function subjectOf(zone: ZoneSecond): string {
+  return zone.name || "The group of nodes without a zone";
+}
+
 function leaderChanges(before: IncidentSecond, after: IncidentSecond): Sentence[] {
   if (after.leader === null) {
     return before.leader === null
@@ -43,12 +47,15 @@ function leaderChanges(before: IncidentSecond, after: IncidentSecond): Sentence[
   return [{ text: `${after.leader} ${verb}, in term ${after.term}.`, tone: "success" }];
 }
 
+function zoneStateChanges(before: ZoneSecond | undefined, after: ZoneSecond): Sentence[] {
+  return before?.state === after.state
+    ? []
+    : [{ text: `${subjectOf(after)} ${STATE_WORDS[after.state]}.`, tone: toneOf(after.state) }];
+}
+
 function zoneChanges(before: ZoneSecond | undefined, after: ZoneSecond): Sentence[] {
-  const name = after.name || "The group of nodes without a zone";
-  const sentences: Sentence[] = [];
-  if (before?.state !== after.state) {
-    sentences.push({ text: `${name} ${STATE_WORDS[after.state]}.`, tone: toneOf(after.state) });
-  }
+  const name = subjectOf(after);
+  const sentences = zoneStateChanges(before, after);
   if (before && before.readyNodes !== after.readyNodes) {
     const tone = after.readyNodes < before.readyNodes ? "warning" : "success";
     sentences.push({ text: `${name} has ${after.readyNodes} of ${counted(after.nodes, "node")} ready.`, tone });
@@ -60,14 +67,23 @@ function zoneChanges(before: ZoneSecond | undefined, after: ZoneSecond): Sentenc
   return sentences;
 }
 
-export function changesOf(incident: Incident): Change[] {
+export function leaderChangesOf(incident: Incident): Change[] {
+  return changesOf(incident, () => []);
+}
+
+/** Only the changes of the leader, and of the zones' states. */
+export function outagesOf(incident: Incident): Change[] {
+  return changesOf(incident, zoneStateChanges);
+}
+
+export function changesOf(incident: Incident, changesInZone = zoneChanges): Change[] {
   return incident.seconds.flatMap((after, index) => {
     const before = incident.seconds[index - 1];
     if (!before) {
       return [];
     }
     const inZones = after.zones.flatMap((zone) =>
-      zoneChanges(
+      changesInZone(
         before.zones.find(({ name }) => name === zone.name),
         zone,
       ),

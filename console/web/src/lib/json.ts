@@ -21,6 +21,12 @@ export function textAt(value: unknown, path: string): string | undefined {
   return typeof found === "string" ? found : undefined;
 }
 
+/** 0 if there is no number, as Kubernetes leaves out counts that are zero. */
+export function numberAt(value: unknown, path: string): number {
+  const found = valueAt(value, path);
+  return typeof found === "number" ? found : 0;
+}
+
 export function listAt(value: unknown, path: string): unknown[] {
   const found = valueAt(value, path);
   return Array.isArray(found) ? found : [];

@@ -1,37 +1,47 @@
 // The live list of any kind. All its filters are in the address.
 
 import { Button } from "@patternfly/react-core";
-import { type ReactElement, useMemo } from "react";
+import { FilterIcon } from "@patternfly/react-icons";
+import { type ReactElement, useMemo, useState } from "react";
 import { useNavigate } from "react-router";
 import { NamespacePicker } from "../access/NamespacePicker";
 import { useNamespace } from "../access/namespace";
 import { useCan } from "../access/rights";
 import type { ServedResource } from "../api/discovery";
 import { pluralTitle, resourceId } from "../api/resources";
-import { formatCount } from "../lib/format";
+import { counted, formatCount } from "../lib/format";
 import type { Row } from "../live/forms";
 import { useTable } from "../live/hooks";
 import type { Contents } from "../live/LiveList";
-import { inNamespace } from "../ui/addresses";
+import { inNamespace, NEEDS_ATTENTION } from "../ui/addresses";
 import { Choice, FilterInput, Toggle } from "../ui/Inputs";
 import { Empty, WhenLoaded } from "../ui/States";
+import { isTrouble } from "../ui/tone";
 import { useParameter, useSwitchParameter } from "../ui/useParameter";
 import { View } from "../ui/View";
 import { ObjectTable } from "./ObjectTable";
-import { filterRows, plainText, stateColumn } from "./rows";
+import { filterRows, healthReader } from "./rows";
 import { WithResource } from "./WithResource";
 
 function narrow(table: Contents<Row> | undefined, text: string, state: string): { rows: Row[]; states: string[] } {
-  const position = stateColumn(table?.columns ?? []);
-  const all = table?.items ?? [];
-  const stateOf = (row: Row): string => plainText(row.cells[position]);
-  const states = position < 0 ? [] : [...new Set(all.map(stateOf))].filter(Boolean).sort();
-  return { rows: filterRows(state ? all.filter((row) => stateOf(row) === state) : all, text), states };
+  const healthOf = healthReader(table?.columns ?? []);
+  const states = new Set<string>();
+  const rows: Row[] = [];
+  for (const row of table?.items ?? []) {
+    const health = healthOf(row);
+    if (health) {
+      states.add(health.text);
+    }
+    if (!state || health?.text === state || (state === NEEDS_ATTENTION && health && isTrouble(health.tone))) {
+      rows.push(row);
+    }
+  }
+  return { rows: filterRows(rows, text), states: states.size > 0 ? [NEEDS_ATTENTION, ...[...states].sort()] : [] };
 }
 
 function describeCount(shown: number, table: Contents<Row>): string {
-  const all = formatCount(table.items.length);
-  const count = shown === table.items.length ? `${all} in all` : `${formatCount(shown)} of ${all}`;
+  const { length } = table.items;
+  const count = shown === length ? counted(length, "object") : `${formatCount(shown)} of ${counted(length, "object")}`;
   return table.isComplete ? count : `${count}, loading more`;
 }
 
@@ -44,6 +54,7 @@ function List({ resource }: { resource: ServedResource }): ReactElement {
   const [state, setState] = useParameter("state");
   const [order, setOrder] = useParameter("order");
   const [isWide, setWide] = useSwitchParameter("wide");
+  const [areFiltersShown, setFiltersShown] = useState(Boolean(labelSelector || fieldSelector || state));
   const navigate = useNavigate();
   const mayCreate = useCan({ verb: "create", resource, namespace }) && resource.verbs.includes("create");
   const table = useTable(namespace === undefined ? null : { resource, namespace, labelSelector, fieldSelector });
@@ -64,8 +75,16 @@ function List({ resource }: { resource: ServedResource }): ReactElement {
       badge={<span className="subtle">{table.data && describeCount(rows.length, table.data)}</span>}
       actions={actions}
     >
-      <div className="row">
+      <div className={`row filters ${areFiltersShown ? "" : "is-folded"}`}>
         <FilterInput label="Filter by any text" value={text} onChange={setText} />
+        <Button
+          className="filters-toggle"
+          variant="control"
+          aria-label="More filters"
+          aria-expanded={areFiltersShown}
+          icon={<FilterIcon />}
+          onClick={() => setFiltersShown(!areFiltersShown)}
+        />
         <FilterInput
           label="Label selector"
           placeholder="Labels, such as app=web"
@@ -89,7 +108,7 @@ function List({ resource }: { resource: ServedResource }): ReactElement {
               resource={resource}
               rows={rows}
               columns={columns}
-              hasNamespace={resource.isNamespaced && !namespace}
+              namespace={namespace}
               isWide={isWide}
               isFilling
               order={order || (resource.kind === "Event" ? "Last Seen" : "")}

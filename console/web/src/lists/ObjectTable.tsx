@@ -1,98 +1,71 @@
-// The server's table for one kind. Only the visible rows are drawn.
+// The server's table for one kind. Only the visible rows are drawn, and the table never scrolls sideways.
 
 import { Table, Tbody, Th, Thead, Tr } from "@patternfly/react-table";
 import { useVirtualizer } from "@tanstack/react-virtual";
-import { memo, type ReactElement, useMemo, useState } from "react";
-import { Link } from "react-router";
+import { type ReactElement, useCallback, useMemo, useState } from "react";
+import { SelectionBar } from "../actions/SelectionBar";
 import { pluralTitle, type Resource } from "../api/resources";
+import { useCapacityColumns } from "../capacity/columns";
 import { type Column, keyOf, type Row } from "../live/forms";
-import { useTimedText } from "../ui/Age";
-import { objectAddress } from "../ui/addresses";
-import { Status } from "../ui/Status";
-import { cellText, columnWidth, type ShownColumn, shownColumns, sortRows, stateColumn } from "./rows";
+import { Choice } from "../ui/Inputs";
+import { useWidth } from "../ui/useWidth";
+import { listColumns } from "./columns";
+import { ObjectRow } from "./ObjectRow";
+import { healthReader, type ShownColumn, sortRows } from "./rows";
+import { type Selection, useSelection } from "./selection";
+import { fitWidths, widthRange } from "./widths";
 import "./lists.css";
 
-/** `lists.css` has the same height. */
+/** Of a row whose text does not wrap. */
 const ROW_HEIGHT_PX = 38;
-const CELL_PADDING_CH = 3;
-
-interface CellProps {
-  row: Row;
-  column: ShownColumn;
-  address: string | undefined;
-  isState: boolean;
-}
-
-function Cell({ row, column, address, isState }: CellProps): ReactElement {
-  const text = useTimedText((now) => cellText(row, column, now));
-  if (address) {
-    return (
-      <td title={text}>
-        <Link to={address}>{text || row.metadata.name}</Link>
-      </td>
-    );
-  }
-  return <td title={text}>{isState && text ? <Status text={text} /> : text}</td>;
-}
-
-interface RowProps {
-  resource: Resource;
-  row: Row;
-  index: number;
-  columns: ShownColumn[];
-  statePosition: number;
-}
-
-/** PatternFly's own cells measure themselves when they appear, which forces a layout. */
-const ObjectRow = memo(function ObjectRow({ resource, row, index, columns, statePosition }: RowProps): ReactElement {
-  const linked = columns.find(({ name }) => name === "Name" || name === "Reason") ?? columns[0];
-  return (
-    <tr aria-rowindex={index + 2}>
-      {columns.map((column) => (
-        <Cell
-          key={column.position}
-          row={row}
-          column={column}
-          address={column === linked ? objectAddress(resource, row.metadata) : undefined}
-          isState={column.position === statePosition}
-        />
-      ))}
-    </tr>
-  );
-});
+/** The checkbox and the menu of a row each have a column of this width. */
+const CONTROL_WIDTH_PX = 36;
+const STACKED_BELOW_PX = 600;
 
 function Spacer({ height }: { height: number }): ReactElement | null {
   return height > 0 ? <tr aria-hidden style={{ height }} /> : null;
 }
 
-interface VisibleRowsProps extends Omit<RowProps, "row" | "index"> {
+interface VisibleRowsProps {
   scroller: HTMLElement | null;
+  resource: Resource;
   rows: Row[];
+  columns: ShownColumn[];
+  isStacked: boolean;
+  selection: Selection | undefined;
 }
 
-function VisibleRows({ scroller, resource, rows, columns, statePosition }: VisibleRowsProps): ReactElement {
+function ignoreSelection(): void {}
+
+function VisibleRows({ scroller, resource, rows, columns, isStacked, selection }: VisibleRowsProps): ReactElement {
+  const getItemKey = useCallback((index: number) => (rows[index] ? keyOf(rows[index]) : index), [rows]);
   const virtualizer = useVirtualizer({
     count: rows.length,
     getScrollElement: () => scroller,
     estimateSize: () => ROW_HEIGHT_PX,
+    getItemKey,
     overscan: 8,
+    useFlushSync: false,
   });
 
   const visible = virtualizer.getVirtualItems();
   return (
     <Tbody>
       <Spacer height={visible[0]?.start ?? 0} />
-      {visible.map(({ index }) => {
+      {visible.map(({ index, key }) => {
         const row = rows[index];
         return (
           row && (
             <ObjectRow
-              key={keyOf(row)}
+              key={key}
               resource={resource}
               row={row}
               index={index}
               columns={columns}
-              statePosition={statePosition}
+              isStacked={isStacked}
+              isSelected={selection?.has(row)}
+              onSelect={selection?.set ?? ignoreSelection}
+              measure={virtualizer.measureElement}
             />
           )
         );
@@ -102,67 +75,120 @@ function VisibleRows({ scroller, resource, rows, columns, statePosition }: Visib
   );
 }
 
-interface ObjectTableProps {
-  resource: Resource;
-  rows: Row[];
-  columns: Column[];
-  hasNamespace: boolean;
-  isWide?: boolean;
-  /** Takes the rest of the page. Otherwise it is as high as its rows, up to a limit. */
-  isFilling?: boolean;
+interface OrderProps {
   order: string;
   onOrder: (order: string) => void;
 }
 
-export function ObjectTable(props: ObjectTableProps): ReactElement {
-  const { resource, hasNamespace, isWide = false, isFilling, order, onOrder } = props;
-  const [scroller, setScroller] = useState<HTMLElement | null>(null);
-  const columns = useMemo(
-    () => shownColumns(props.columns, { namespace: hasNamespace, wide: isWide }),
-    [props.columns, hasNamespace, isWide],
-  );
-  const rows = useMemo(() => sortRows(props.rows, columns, order, Date.now()), [props.rows, columns, order]);
-  const widths = useMemo(() => columns.map((column) => columnWidth(props.rows, column) + CELL_PADDING_CH), [props.rows, columns]);
+interface HeadingsProps extends OrderProps {
+  columns: ShownColumn[];
+  /** `null` if the rows are stacked. */
+  widths: number[] | null;
+}
+
+function Headings({ columns, widths, order, onOrder }: HeadingsProps): ReactElement {
+  if (!widths) {
+    const orders = columns.flatMap(({ name }) => [name, `-${name}`]);
+    const describe = (option: string): string => (option.startsWith("-") ? `By ${option.slice(1)}, descending` : `By ${option}`);
+    return (
+      <Th modifier="wrap" aria-label="Objects">
+        <Choice label="Order" emptyText="Default order" options={orders} describe={describe} value={order} onChange={onOrder} />
+      </Th>
+    );
+  }
   const sortBy = {
     index: columns.findIndex(({ name }) => name === order.replace(/^-/, "")),
     direction: order.startsWith("-") ? ("desc" as const) : ("asc" as const),
   };
   return (
-    <div ref={setScroller} className={`object-table ${isFilling ? "fill" : "limited"}`}>
-      <Table
-        aria-label={pluralTitle(resource)}
-        aria-rowcount={rows.length + 1}
-        role="table"
-        variant="compact"
-        gridBreakPoint=""
-        isStickyHeader
-      >
-        <Thead noWrap>
-          <Tr aria-rowindex={1}>
-            {columns.map(({ name, position, description }, columnIndex) => (
-              <Th
-                key={position}
-                title={description}
-                style={{ width: `${widths[columnIndex]}ch` }}
-                sort={{
-                  sortBy,
-                  columnIndex,
-                  onSort: (_event, _index, direction) => onOrder(direction === "desc" ? `-${name}` : name),
-                }}
-              >
-                {name}
-              </Th>
-            ))}
-          </Tr>
-        </Thead>
-        <VisibleRows
-          scroller={scroller}
+    <>
+      {columns.map(({ name, description }, columnIndex) => (
+        <Th
+          key={name}
+          title={description}
+          modifier="wrap"
+          style={{ width: widths[columnIndex] }}
+          sort={{ sortBy, columnIndex, onSort: (_event, _index, direction) => onOrder(direction === "desc" ? `-${name}` : name) }}
+        >
+          {name}
+        </Th>
+      ))}
+    </>
+  );
+}
+
+interface ObjectTableProps extends OrderProps {
+  resource: Resource;
+  /** Empty or `undefined` for all namespaces. */
+  namespace: string | undefined;
+  rows: Row[];
+  columns: Column[];
+  isWide?: boolean;
+  /** Takes the rest of the page. Otherwise it is as high as its rows, up to a limit. */
+  isFilling?: boolean;
+}
+
+export function ObjectTable(props: ObjectTableProps): ReactElement {
+  const { resource, namespace, isWide = false, isFilling, order, onOrder } = props;
+  const [scroller, setScroller] = useState<HTMLElement | null>(null);
+  const hasNamespace = resource.isNamespaced && !namespace;
+  const added = useCapacityColumns(resource, namespace, isFilling ? "list" : "section");
+  const columns = useMemo(
+    () => listColumns(resource, props.columns, { hasNamespace, isWide, added }),
+    [resource, props.columns, hasNamespace, isWide, added],
+  );
+  const rows = useMemo(() => sortRows(props.rows, columns, order, Date.now()), [props.rows, columns, order]);
+  const ranges = useMemo(() => columns.map((column) => widthRange(props.rows, column)), [props.rows, columns]);
+  const selected = useSelection(rows);
+  const selection = resource.kind === "Event" ? undefined : selected;
+  const width = useWidth(scroller);
+  const widths = width < STACKED_BELOW_PX ? null : fitWidths(ranges, width - (selection ? 2 * CONTROL_WIDTH_PX : 0));
+  return (
+    <>
+      <div ref={setScroller} className={`object-table ${isFilling ? "fill" : "limited"}`}>
+        <Table
+          aria-label={pluralTitle(resource)}
+          aria-rowcount={rows.length + 1}
+          role="table"
+          variant="compact"
+          gridBreakPoint=""
+          isStickyHeader
+        >
+          <Thead>
+            <Tr aria-rowindex={1}>
+              {selection && (
+                <Th className="control" modifier="wrap" aria-label="Selection">
+                  <input
+                    type="checkbox"
+                    aria-label="Select all"
+                    checked={selection.rows.length === rows.length}
+                    onChange={(event) => selection.setAll(event.target.checked)}
+                  />
+                </Th>
+              )}
+              <Headings columns={columns} widths={widths} order={order} onOrder={onOrder} />
+              {selection && <Th className="control" modifier="wrap" aria-label="Actions" />}
+            </Tr>
+          </Thead>
+          <VisibleRows
+            scroller={scroller}
+            resource={resource}
+            rows={rows}
+            columns={columns}
+            isStacked={widths === null}
+            selection={selection}
+          />
+        </Table>
+      </div>
+      {selection && selection.rows.length > 0 && (
+        <SelectionBar
           resource={resource}
-          rows={rows}
-          columns={columns}
-          statePosition={stateColumn(props.columns)}
+          namespace={namespace}
+          rows={selection.rows}
+          healthOf={healthReader(props.columns)}
+          onClear={() => selection.setAll(false)}
         />
-      </Table>
-    </div>
+      )}
+    </>
   );
 }

@@ -1,4 +1,4 @@
-import { type ReactElement, useState } from "react";
+import { type ReactElement, useMemo, useState } from "react";
 import { Link } from "react-router";
 import { pluralTitle } from "../api/resources";
 import { formatCount } from "../lib/format";
@@ -9,26 +9,38 @@ import { WhenLoaded } from "../ui/States";
 import { Section } from "../ui/View";
 import { ObjectTable } from "./ObjectTable";
 
+interface TableSectionProps {
+  source: Source;
+  /** Takes the UID of an object's controller. */
+  isShown?: (ownerUid: string | undefined) => boolean;
+  firstOrder?: string;
+}
+
 /** A live list as one part of a page, with a link to the same list with its filters. */
-export function TableSection({ source }: { source: Source }): ReactElement {
+export function TableSection({ source, isShown, firstOrder = "" }: TableSectionProps): ReactElement {
   const { resource, namespace = "", labelSelector, fieldSelector } = source;
   const table = useTable(source);
-  const [order, setOrder] = useState("");
-  const title = pluralTitle(resource);
+  const [order, setOrder] = useState(firstOrder);
+  const all = table.data?.items;
+  const rows = useMemo(() => (all ?? []).filter((row) => isShown?.(row.ownerUid) ?? true), [all, isShown]);
   const address = listAddress(resource, namespace, { labels: labelSelector, fields: fieldSelector });
-  const link = table.data && <Link to={address}>{`${formatCount(table.data.items.length)} in total: open the list`}</Link>;
+  // The list has no filter for owners, so it would show more than this section.
+  const hasLink = rows.length > 0 && rows.length === all?.length;
   return (
-    <Section title={title} aside={table.data?.items.length ? link : undefined}>
+    <Section
+      title={pluralTitle(resource)}
+      aside={hasLink && <Link to={address}>{`Open the list (${formatCount(rows.length)})`}</Link>}
+    >
       <WhenLoaded loaded={table}>
-        {({ items, columns }) =>
-          items.length === 0 ? (
+        {({ columns }) =>
+          rows.length === 0 ? (
             <p className="subtle">There are none.</p>
           ) : (
             <ObjectTable
               resource={resource}
-              rows={items}
+              namespace={namespace}
+              rows={rows}
               columns={columns}
-              hasNamespace={resource.isNamespaced && !namespace}
               order={order}
               onOrder={setOrder}
             />

@@ -7,6 +7,7 @@ import { useNamespace } from "../access/namespace";
 import { useMayList } from "../access/rights";
 import { isForbidden } from "../api/errors";
 import { CRON_JOBS, DAEMON_SETS, DEPLOYMENTS, JOBS, PODS, STATEFUL_SETS } from "../api/resources";
+import { NamespaceCapacitySection } from "../capacity/sections";
 import { useTables } from "../live/hooks";
 import type { Source } from "../live/LiveList";
 import { Empty, Loading } from "../ui/States";
@@ -38,6 +39,7 @@ function Workloads({ sources, namespace }: { sources: Source[]; namespace: strin
   }
   return (
     <>
+      {namespace && <NamespaceCapacitySection namespace={namespace} />}
       {shown.map((source) => (
         <TableSection key={source.resource.plural} source={source} />
       ))}

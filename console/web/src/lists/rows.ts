@@ -1,38 +1,69 @@
 // The columns, cells, filters and order of a list. No I/O.
 
+import type { ReactNode } from "react";
 import { compareText, formatAge, parseAge, secondsSince } from "../lib/format";
 import { parseQuantity } from "../lib/quantity";
 import type { Column, Row } from "../live/forms";
+import { type Health, toneOf } from "../ui/tone";
 
 export interface ShownColumn extends Column {
-  /** Among the server's cells. The namespace has none. */
-  position: number | null;
+  text: (row: Row) => string;
+  /** The name and the state come first at every width. A message gets the room that is left. */
+  role?: "name" | "state" | "message";
+  /** Shown instead of the text. */
+  render?: (row: Row) => ReactNode;
+  /** By default, rows are sorted by the text, or by the age or quantity in it. */
+  sortValue?: (row: Row) => number;
+  /** In characters. By default, it follows from the texts. */
+  width?: number;
 }
+
+export type HealthReader = (row: Row) => Health | undefined;
 
 /** The server sends ages as text. Those of built-in kinds have the type `string`. */
 const AGE_COLUMNS = ["Age", "Last Seen", "First Seen", "Last Schedule"];
 const STATE_COLUMNS = ["Status", "State", "Phase"];
-const NAMESPACE_COLUMN: ShownColumn = { name: "Namespace", type: "string", description: "", priority: 0, position: null };
+/** What the server prints for a field that is not set. */
+const UNSET = ["<none>", "<unset>", "<unknown>", "<nil>"];
 
-export function shownColumns(columns: Column[], show: { namespace: boolean; wide: boolean }): ShownColumn[] {
-  const shown = columns
-    .map((column, position): ShownColumn => ({ ...column, position }))
-    .filter((column) => show.wide || column.priority === 0);
-  return show.namespace ? shown.toSpliced(1, 0, NAMESPACE_COLUMN) : shown;
+export function newColumn(name: string, text: (row: Row) => string): ShownColumn {
+  return { name, type: "string", description: "", priority: 0, text };
 }
 
-/** The column with a word such as `Running`. For events, it is their type. */
-export function stateColumn(columns: Column[]): number {
+function plainText(cell: unknown): string {
+  const text = typeof cell === "object" && cell !== null ? JSON.stringify(cell) : String(cell ?? "");
+  return UNSET.includes(text) ? "" : text;
+}
+
+export function serverColumns(columns: Column[]): ShownColumn[] {
+  return columns.map((column, position) => ({ ...column, text: (row) => plainText(row.cells[position]) }));
+}
+
+/** The server's column with a word such as `Running`. For events, it is their type. */
+export function findStateColumn<T extends Column>(columns: T[]): T | undefined {
   const isEvents = columns[0]?.name === "Last Seen";
-  return columns.findIndex(({ name }) => (isEvents ? name === "Type" : STATE_COLUMNS.includes(name)));
+  return columns.find(({ name }) => (isEvents ? name === "Type" : STATE_COLUMNS.includes(name)));
 }
 
-export function plainText(cell: unknown): string {
-  return typeof cell === "object" && cell !== null ? JSON.stringify(cell) : String(cell ?? "");
-}
-
-function rawText(row: Row, column: ShownColumn): string {
-  return column.position === null ? (row.metadata.namespace ?? "") : plainText(row.cells[column.position]);
+/** Returns the function that gives the state of a row. Lists, filters and the object's page all use it. */
+export function healthReader(columns: Column[]): HealthReader {
+  const all = serverColumns(columns);
+  const stateColumn = findStateColumn(all);
+  const readyColumn = all.find(({ name }) => name === "Ready");
+  const known = new Map<string, Health>();
+  return (row) => {
+    const text = stateColumn?.text(row);
+    if (row.health || !text) {
+      return row.health;
+    }
+    const [ready, total] = text === "Running" ? (readyColumn?.text(row).split("/") ?? []) : [];
+    if (total !== undefined && ready !== total) {
+      return { text: "Not ready", tone: "warning" };
+    }
+    const health = known.get(text) ?? { text, tone: toneOf(text) };
+    known.set(text, health);
+    return health;
+  };
 }
 
 /** `null` if the cell is no age. */
@@ -40,7 +71,7 @@ function ageInCell(row: Row, column: ShownColumn, now: number): number | null {
   if (column.type !== "date" && !AGE_COLUMNS.includes(column.name)) {
     return null;
   }
-  const received = parseAge(rawText(row, column));
+  const received = parseAge(column.text(row));
   if (received !== null && column.name === "Age" && row.metadata.creationTimestamp) {
     return secondsSince(row.metadata.creationTimestamp, now);
   }
@@ -53,27 +84,31 @@ export function cellText(row: Row, column: ShownColumn, now: number): string {
   if (age !== null) {
     return formatAge(age);
   }
-  const text = rawText(row, column);
+  const text = column.text(row);
   const elapsed = Math.max(0, now - row.receivedAt) / 1000;
   return column.name === "Restarts"
     ? text.replace(/\((\w+) ago\)/, (_, ago) => `(${formatAge((parseAge(ago) ?? 0) + elapsed)} ago)`)
     : text;
 }
 
-/** Keeps the rows that have every word in their name, namespace or cells. */
+/** Keeps the rows that have every word in their name, namespace, state or cells. */
 export function filterRows(rows: Row[], text: string): Row[] {
   const words = text.toLowerCase().split(/\s+/).filter(Boolean);
   if (words.length === 0) {
     return rows;
   }
-  return rows.filter(({ metadata, cells }) => {
-    const searched = `${metadata.namespace ?? ""}/${metadata.name} ${cells.map(plainText).join(" ")}`.toLowerCase();
+  return rows.filter(({ metadata, cells, health }) => {
+    const texts = [`${metadata.namespace ?? ""}/${metadata.name}`, health?.text, ...cells.map(plainText)];
+    const searched = texts.join(" ").toLowerCase();
     return words.every((word) => searched.includes(word));
   });
 }
 
 function sortKey(row: Row, column: ShownColumn, now: number): number | string {
-  const text = rawText(row, column);
+  if (column.sortValue) {
+    return column.sortValue(row);
+  }
+  const text = column.text(row);
   const number = column.name === "Name" ? null : parseQuantity(text.replace(/ \(.*/, ""));
   return ageInCell(row, column, now) ?? number ?? text;
 }
@@ -98,16 +133,4 @@ export function sortRows(rows: Row[], columns: ShownColumn[], order: string, now
   const direction = order.startsWith("-") ? -1 : 1;
   const keyed = byName.map((row) => ({ row, key: sortKey(row, column, now) }));
   return keyed.sort((left, right) => direction * compareKeys(left.key, right.key)).map(({ row }) => row);
-}
-
-/** In characters, judged by a sample. The browser cannot measure rows that it does not draw. */
-export function columnWidth(rows: Row[], column: ShownColumn): number {
-  const step = Math.ceil(rows.length / 200);
-  let longest = column.name.length + 3;
-  for (let index = 0; index < rows.length; index += step) {
-    const row = rows[index];
-    longest = Math.max(longest, row ? rawText(row, column).length : 0);
-  }
-  // Rounding up keeps the columns still while the cells change.
-  return Math.min(Math.ceil(longest / 4) * 4, 60);
 }

@@ -1,5 +1,6 @@
 // A list that follows the cluster: it is read in pages, and then watched. After a fail-over, the watch resumes where it was.
 
+import { reviewAccess } from "../access/rights";
 import { connection, streamSignal } from "../api/connection";
 import { ApiError, asError, hasCode, isForbidden, isTransient } from "../api/errors";
 import { request } from "../api/request";
@@ -19,6 +20,8 @@ const WATCH_SECONDS = 30;
 const WATCH_GRACE_MS = 5000;
 const MAX_RETRY_MS = 10_000;
 const LIST_AFTER_REFUSED_WATCHES = 2;
+/** For a user who may list but not watch. */
+const POLL_INTERVAL_MS = 5000;
 
 export interface Source<T extends KubeObject = KubeObject> {
   resource: Resource<T>;
@@ -49,6 +52,7 @@ export class LiveList<T extends Item> {
   private items = new Map<string, T>();
   private columns: Column[] = [];
   private progress: Progress<T> = { step: "list", read: new Map() };
+  private mayWatch = true;
   private publishTimer: ReturnType<typeof setTimeout> | undefined;
 
   constructor(
@@ -63,6 +67,9 @@ export class LiveList<T extends Item> {
       try {
         if (this.progress.step === "list") {
           await this.readPage(this.progress.read, this.progress.continueToken, signal);
+        } else if (!this.mayWatch) {
+          await sleep(POLL_INTERVAL_MS, signal);
+          this.listAgain();
         } else {
           // The pause keeps a server that ends each watch at once from being asked in a tight loop.
           await Promise.all([this.watch(this.progress.version, signal), sleep(1000, signal)]);
@@ -72,15 +79,24 @@ export class LiveList<T extends Item> {
         if (!signal.aborted) {
           failures += 1;
           this.handleFailure(asError(error), failures);
+          if (error instanceof SocketRefusedError && failures === 1) {
+            await this.checkWatchPermission(signal);
+          }
           await sleep(Math.min(250 * 2 ** failures, MAX_RETRY_MS), signal);
         }
       }
     }
   }
 
+  private async checkWatchPermission(signal: AbortSignal): Promise<void> {
+    const { resource, namespace, name } = this.source;
+    // Without an answer, the master is probably gone, which is no reason to give up watching.
+    this.mayWatch = await reviewAccess({ verb: "watch", resource, namespace, name }, signal).catch(() => true);
+  }
+
   private handleFailure(error: Error, failures: number): void {
     if (error instanceof SocketRefusedError) {
-      // Only a list tells why. For a user who may list but not watch, this becomes polling.
+      // Only a list tells why.
       if (failures >= LIST_AFTER_REFUSED_WATCHES && connection.get().state === "connected") {
         this.listAgain();
       }
@@ -103,7 +119,12 @@ export class LiveList<T extends Item> {
   private path(query: Query): string {
     const { resource, namespace, name, labelSelector, fieldSelector } = this.source;
     const fields = name === undefined ? fieldSelector : fieldEquals("metadata.name", name);
-    return withQuery(collectionPath(resource, namespace), { labelSelector, fieldSelector: fields, ...query });
+    return withQuery(collectionPath(resource, namespace), {
+      labelSelector,
+      fieldSelector: fields,
+      ...this.form.query(resource),
+      ...query,
+    });
   }
 
   private async fetchPage(continueToken: string | undefined, signal: AbortSignal): Promise<Page<T>> {
@@ -117,7 +138,8 @@ export class LiveList<T extends Item> {
         throw error;
       }
       // A role may allow `get` without `list`.
-      return this.form.readOne(await request(objectPath(resource, { namespace, name }), options));
+      const path = withQuery(objectPath(resource, { namespace, name }), this.form.query(resource));
+      return this.form.readOne(await request(path, options));
     }
   }
 
@@ -132,9 +154,13 @@ export class LiveList<T extends Item> {
     const { continue: next, resourceVersion = "" } = page.metadata;
     this.progress = next ? { step: "list", read, continueToken: next } : { step: "watch", version: resourceVersion };
     // A complete list stays on the screen until the next one is complete.
-    if (!next || !this.state.get().data?.isComplete) {
+    if (!next) {
       this.items = read;
-      this.publish(!next);
+      this.publish(true);
+    } else if (!this.state.get().data?.isComplete) {
+      this.items = read;
+      // The next page is requested first, so that the server works on it while this one is drawn.
+      this.publishTimer ??= setTimeout(() => this.publish(false));
     }
   }
 

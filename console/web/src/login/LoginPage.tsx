@@ -61,7 +61,8 @@ export function LoginPage(): ReactElement {
             </Button>
           </Form>
           <p className="subtle">
-            For a service account, <code>kubectl create token NAME</code> prints one. It stays in this tab.
+            For a service account, <code>kubectl create token NAME</code> prints one. It is forgotten when you close the console's
+            tabs.
           </p>
         </CardBody>
       </Card>

@@ -4,6 +4,7 @@ import { reviewIdentity } from "../access/identity";
 import { asError, hasCode } from "../api/errors";
 import { request, requestText } from "../api/request";
 import { endSession, type Issuer, loginProblem, session, startSession } from "../api/session";
+import { borrowSession, logOutOtherTabs } from "../api/tabs";
 
 const BASE = "/console";
 const LOGOUT_TIME_LIMIT_MS = 5000;
@@ -18,13 +19,13 @@ export async function logInWithToken(token: string, issuer?: Issuer): Promise<vo
   } catch (error) {
     throw hasCode(error, 401) ? new Error("The cluster does not accept this token.") : error;
   }
-  startSession({ token, issuer });
+  startSession({ id: crypto.randomUUID(), token, issuer });
 }
 
 async function logInWithCode(code: string): Promise<void> {
   try {
     const { token } = await request<{ token: string }>(`${BASE}/api/login`, { method: "POST", body: { code }, token: null });
-    startSession({ token });
+    startSession({ id: crypto.randomUUID(), token });
   } catch (error) {
     throw hasCode(error, 401)
       ? new Error("This link was already used, or has expired. Run trireme console for a new one.")
@@ -65,6 +66,8 @@ export async function resumeLogin(): Promise<void> {
     } else if (pathname === `${BASE}/login/callback`) {
       history.replaceState(null, "", `${BASE}/`);
       await finishProviderLogin(href);
+    } else if (!session.get()) {
+      await borrowSession();
     }
     const issuer = session.get()?.issuer;
     if (issuer) {
@@ -78,13 +81,17 @@ export async function resumeLogin(): Promise<void> {
 }
 
 export async function logOut(): Promise<void> {
+  const id = session.get()?.id;
   let problem: string | null = null;
   try {
     await requestText(`${BASE}/api/logout`, { method: "POST", timeLimitMs: LOGOUT_TIME_LIMIT_MS });
   } catch (error) {
     if (!hasCode(error, 401)) {
-      problem = "You are logged out in this tab, but no master confirmed the logout. The session is valid until it expires.";
+      problem = "You are logged out in this browser, but no master confirmed the logout. The session is valid until it expires.";
     }
+  }
+  if (id) {
+    logOutOtherTabs(id);
   }
   endSession(problem);
 }

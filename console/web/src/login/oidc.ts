@@ -1,7 +1,7 @@
 // OpenID Connect: the code flow with PKCE, as a public client. The ID token is the bearer token. Loaded only when it is used.
 
 import { ErrorResponse, ErrorTimeout, type User, UserManager } from "oidc-client-ts";
-import { endSession, type Issuer, type Renewal, session, startSession, tokenRenewal } from "../api/session";
+import { endSession, type Issuer, type Renewal, replaceToken, session, tokenRenewal } from "../api/session";
 import { sleep } from "../lib/sleep";
 
 const ISSUER_KEY = "trireme.issuer";
@@ -67,7 +67,7 @@ async function renew(issuer: Issuer): Promise<Renewal> {
   try {
     const token = idTokenOf(await manager.signinSilent());
     if (session.get()) {
-      startSession({ token, issuer });
+      replaceToken(token);
     } else {
       await manager.removeUser();
     }

@@ -9,8 +9,11 @@ import type { LogLine } from "./lines";
 
 const settings = new Compartment();
 
-function marking(regexp: RegExp, className: string): Extension {
-  const decorator = new MatchDecorator({ regexp, decoration: Decoration.mark({ class: className }) });
+/** `code.css` has this many colours. */
+const SOURCE_COLOURS = 8;
+
+function marking(regexp: RegExp, classOf: (match: RegExpExecArray) => string): Extension {
+  const decorator = new MatchDecorator({ regexp, decoration: (match) => Decoration.mark({ class: classOf(match) }) });
   return ViewPlugin.define(
     (view) => ({
       marks: decorator.createDeco(view),
@@ -26,8 +29,9 @@ interface LogViewProps {
   lines: LogLine[];
   /** When it changes, all lines are drawn again. */
   format: (line: LogLine) => string;
-  /** How many words at the start of each line are its time and source. */
-  prefixWords: number;
+  /** Whether each line starts with its time, and whether its source follows. */
+  hasTimes: boolean;
+  hasSources: boolean;
   highlight: string;
   isWrapped: boolean;
   isFollowing: boolean;
@@ -37,7 +41,8 @@ interface LogViewProps {
 export function LogView({
   lines,
   format,
-  prefixWords,
+  hasTimes,
+  hasSources,
   highlight,
   isWrapped,
   isFollowing,
@@ -46,6 +51,7 @@ export function LogView({
   const element = useRef<HTMLDivElement>(null);
   const view = useRef<EditorView>(null);
   const drawn = useRef({ lines: [] as LogLine[], format });
+  const colours = useRef(new Map<string, number>());
   const scrollBack = useEffectEvent(onScrollBack);
 
   useEffect(() => {
@@ -62,10 +68,20 @@ export function LogView({
   }, []);
 
   useEffect(() => {
-    const hits = highlight ? marking(new RegExp(highlight.replaceAll(/[\\^$.*+?()[\]{}|]/g, "\\$&"), "gi"), "code-match") : [];
-    const prefixes = prefixWords > 0 ? marking(new RegExp(`^(\\S+ ){${prefixWords}}`, "g"), "code-key") : [];
+    const hits = highlight
+      ? marking(new RegExp(highlight.replaceAll(/[\\^$.*+?()[\]{}|]/g, "\\$&"), "gi"), () => "code-match")
+      : [];
+    // Each source takes the next colour when it is first seen.
+    const classOfPrefix = ([, source = ""]: RegExpExecArray): string => {
+      const colour = colours.current.get(source) ?? colours.current.size % SOURCE_COLOURS;
+      colours.current.set(source, colour);
+      return `log-source-${colour}`;
+    };
+    const prefixWords = Number(hasTimes) + Number(hasSources);
+    const pattern = new RegExp(`^(\\S+ ){${prefixWords}}`, "g");
+    const prefixes = prefixWords > 0 ? marking(pattern, hasSources ? classOfPrefix : () => "code-key") : [];
     view.current?.dispatch({ effects: settings.reconfigure([hits, prefixes, isWrapped ? EditorView.lineWrapping : []]) });
-  }, [highlight, prefixWords, isWrapped]);
+  }, [highlight, hasTimes, hasSources, isWrapped]);
 
   useEffect(() => {
     const editor = view.current;

@@ -3,13 +3,18 @@ import { CrownIcon, ServerIcon } from "@patternfly/react-icons";
 import type { ReactElement } from "react";
 import { Link } from "react-router";
 import { NODES, withQuery } from "../api/resources";
+import type { ClusterCapacity } from "../capacity/hooks";
+import { describeSpare } from "../capacity/load";
+import { Meters } from "../capacity/Meter";
+import { isZoneDown } from "../cluster/outage";
 import { RiskList } from "../cluster/RiskList";
 import { type MapZone, type RaftGroup, type ZoneLink, type ZoneRisks, zoneTitle } from "../cluster/reports";
 import { counted, formatCount } from "../lib/format";
 import { Age } from "../ui/Age";
 import { listAddress } from "../ui/addresses";
-import { StatusLabel } from "../ui/Status";
+import { Status, StatusLabel } from "../ui/Status";
 import { toneOf } from "../ui/tone";
+import { EvacuateButton } from "./EvacuateButton";
 import { MapNodes } from "./MapNodes";
 import { type Detail, totalsOf } from "./totals";
 
@@ -38,13 +43,15 @@ interface ZoneCardProps {
   detail: Detail;
   raft: RaftGroup | undefined;
   risks: ZoneRisks | undefined;
+  capacity: ClusterCapacity | undefined;
   mayDrill: boolean;
 }
 
-export function ZoneCard({ zone, detail, raft, risks, mayDrill }: ZoneCardProps): ReactElement {
+export function ZoneCard({ zone, detail, raft, risks, capacity, mayDrill }: ZoneCardProps): ReactElement {
   const title = zoneTitle(zone.name);
   const totals = totalsOf(zone.nodes);
-  const isDown = zone.state === "Lost" || zone.state === "Unreachable";
+  const allocation = capacity?.zones.get(zone.name);
+  const isDown = isZoneDown(zone.state);
   const labels = zone.name ? `${ZONE_LABEL}=${zone.name}` : `!${ZONE_LABEL}`;
   return (
     <section aria-label={title} className={`map-zone tone-${toneOf(zone.state ?? "")} ${isDown ? "is-down" : ""}`}>
@@ -73,13 +80,17 @@ export function ZoneCard({ zone, detail, raft, risks, mayDrill }: ZoneCardProps)
           </p>
         )}
       </div>
-      <div className="row">
-        {zone.masters.map((name) => (
-          <Master key={name} name={name} raft={raft} />
-        ))}
-        {zone.masters.length === 0 && <span className="subtle">No master</span>}
+      <div className="row spread">
+        <div className="row">
+          {zone.masters.map((name) => (
+            <Master key={name} name={name} raft={raft} />
+          ))}
+          {zone.masters.length === 0 && <span className="subtle">No master</span>}
+        </div>
+        {zone.name && zone.state && (!isDown || zone.evacuation) && <EvacuateButton zone={zone} />}
       </div>
-      <MapNodes nodes={zone.nodes} detail={detail} />
+      {allocation && <Meters allocation={allocation} />}
+      <MapNodes nodes={zone.nodes} detail={detail} capacity={capacity} />
       {risks && (
         <div className="section map-risks">
           <div className="row spread">
@@ -92,6 +103,7 @@ export function ZoneCard({ zone, detail, raft, risks, mayDrill }: ZoneCardProps)
               </Link>
             )}
           </div>
+          {allocation && <Status {...describeSpare(allocation.spareIfLost)} />}
           <RiskList zone={risks} />
         </div>
       )}

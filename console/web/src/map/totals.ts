@@ -12,12 +12,13 @@ export interface Totals extends PodCounts {
 }
 
 export function totalsOf(nodes: MapNode[]): Totals {
-  const totals = { nodes: nodes.length, readyNodes: 0, pods: 0, ready: 0, notReady: 0, terminating: 0 };
+  const totals = { nodes: nodes.length, readyNodes: 0, pods: 0, ready: 0, notReady: 0, terminating: 0, failing: 0 };
   for (const { ready, counts } of nodes) {
     totals.readyNodes += Number(ready);
     totals.ready += counts.ready;
     totals.notReady += counts.notReady;
     totals.terminating += counts.terminating;
+    totals.failing += counts.failing;
   }
   return { ...totals, pods: totals.ready + totals.notReady + totals.terminating };
 }
@@ -32,10 +33,13 @@ export function detailFor(totals: Pick<Totals, "nodes" | "pods">): Detail {
   return totals.pods > MAX_NAMED_PODS ? "pods" : "names";
 }
 
-export function describeCounts({ ready, notReady, terminating }: PodCounts): string {
+export function describeCounts({ ready, notReady, terminating, failing }: PodCounts): string {
   const parts = [`${ready} ready`];
-  if (notReady > 0) {
-    parts.push(`${notReady} not ready`);
+  if (failing > 0) {
+    parts.push(`${failing} failing`);
+  }
+  if (notReady > failing) {
+    parts.push(`${notReady - failing} not ready`);
   }
   if (terminating > 0) {
     parts.push(`${terminating} terminating`);

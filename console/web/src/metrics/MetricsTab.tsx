@@ -3,17 +3,17 @@ import type { ReactElement } from "react";
 import { usePoll } from "../api/poll";
 import { request } from "../api/request";
 import { collectionPath, withQuery } from "../api/resources";
-import type { List } from "../api/types";
+import type { KubeObject, List } from "../api/types";
 import { formatBytes, formatCores } from "../lib/format";
 import { Plot } from "../plot/Plot";
 import { useHistory } from "../plot/samples";
 import { Empty, WhenLoaded } from "../ui/States";
-import { type Metrics, toSample, type UsageSource } from "./usage";
+import { type Metrics, marksOf, toSample, type UsageSource } from "./usage";
 
 const POLL_INTERVAL_MS = 5000;
 const POWERS_OF_TWO = Array.from({ length: 50 }, (_, exponent) => 2 ** exponent);
 
-export function MetricsTab({ source }: { source: UsageSource }): ReactElement {
+export function MetricsTab({ object, source }: { object: KubeObject; source: UsageSource }): ReactElement {
   const { resource, namespace, labelSelector, fieldSelector, line } = source;
   const path = withQuery(collectionPath(resource, namespace), { labelSelector, fieldSelector });
   const list = usePoll({
@@ -34,8 +34,15 @@ export function MetricsTab({ source }: { source: UsageSource }): ReactElement {
         ) : (
           <>
             <div className="columns">
-              <Plot title="CPU" data={cpu} format={formatCores} minTop={0.005} />
-              <Plot title="Memory" data={memory} format={formatBytes} minTop={2 ** 20} steps={POWERS_OF_TWO} />
+              <Plot title="CPU" data={cpu} marks={marksOf(object, "cpu")} format={formatCores} minTop={0.005} />
+              <Plot
+                title="Memory"
+                data={memory}
+                marks={marksOf(object, "memory")}
+                format={formatBytes}
+                minTop={2 ** 20}
+                steps={POWERS_OF_TWO}
+              />
             </div>
             <p className="subtle">The plots grow while this view is open. The cluster keeps no history.</p>
           </>

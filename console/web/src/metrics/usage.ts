@@ -6,17 +6,19 @@ import type { KubeObject } from "../api/types";
 import { parseQuantity } from "../lib/quantity";
 import type { Source } from "../live/LiveList";
 import type { Sample } from "../plot/samples";
+import type { Mark } from "../plot/UPlotChart";
+import { containersOf } from "../pods/containers";
 import { podsOf } from "../pods/podsOf";
 
-const POD_METRICS = defineResource("metrics.k8s.io/v1beta1", "pods", "PodMetrics", "Namespaced");
-const NODE_METRICS = defineResource("metrics.k8s.io/v1beta1", "nodes", "NodeMetrics", "Cluster");
+export const POD_METRICS = defineResource("metrics.k8s.io/v1beta1", "pods", "PodMetrics", "Namespaced");
+export const NODE_METRICS = defineResource("metrics.k8s.io/v1beta1", "nodes", "NodeMetrics", "Cluster");
 /** More lines cannot be told apart. */
 const MAX_LINES = 7;
 
 type Usage = Partial<Record<"cpu" | "memory", string>>;
 
 export interface Metrics {
-  metadata: { name: string };
+  metadata: { name: string; namespace?: string };
   timestamp: string;
   usage?: Usage;
   containers?: { name: string; usage: Usage }[];
@@ -38,6 +40,24 @@ export function usageSource(object: KubeObject): UsageSource | null {
     return { resource: POD_METRICS, namespace, fieldSelector, line: "container" };
   }
   return pods && { resource: POD_METRICS, namespace, labelSelector: pods.labelSelector, line: "object" };
+}
+
+/** What the usage is compared with: a node's allocatable amount, or the request and the limit of each of a pod's containers. */
+export function marksOf(object: KubeObject, quantity: keyof Usage): Mark[] {
+  const amounts: [label: string, amount: string | undefined][] = [];
+  if (isKind(object, NODES)) {
+    amounts.push(["allocatable", object.status?.allocatable?.[quantity]]);
+  } else if (isKind(object, PODS)) {
+    for (const { name, spec, status } of containersOf(object)) {
+      if (status?.state?.running) {
+        amounts.push(
+          [`request of ${name}`, spec.resources?.requests?.[quantity]],
+          [`limit of ${name}`, spec.resources?.limits?.[quantity]],
+        );
+      }
+    }
+  }
+  return amounts.map(([label, amount]) => ({ label, value: parseQuantity(amount ?? "") ?? 0 })).filter(({ value }) => value > 0);
 }
 
 export function toSample(items: Metrics[], line: UsageSource["line"], quantity: keyof Usage): Sample | undefined {

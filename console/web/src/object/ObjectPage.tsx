@@ -1,36 +1,46 @@
-// The page of one object of any kind. Its tabs follow the kind and the user's rights.
+// The page of one object of any kind. Its tabs and buttons follow the kind and the user's permissions.
 
-import { Breadcrumb, BreadcrumbItem, Tab, Tabs, TabTitleText } from "@patternfly/react-core";
-import { lazy, type ReactElement } from "react";
-import { Link, useNavigate, useParams } from "react-router";
+import { Breadcrumb, BreadcrumbItem, Button, Tab, Tabs, TabTitleText } from "@patternfly/react-core";
+import { lazy, type ReactElement, useEffect } from "react";
+import { Link, Navigate, useLocation, useNavigate, useParams } from "react-router";
 import { useCan } from "../access/rights";
-import { ObjectActions } from "../actions/ObjectActions";
+import { ActionButtons } from "../actions/ActionButtons";
+import { useOfferedActions } from "../actions/offered";
 import type { ServedResource } from "../api/discovery";
-import { isKind, PODS, pluralTitle } from "../api/resources";
+import { isKind, NODES, PODS, pluralTitle } from "../api/resources";
 import type { KubeObject } from "../api/types";
-import { plainText, stateColumn } from "../lists/rows";
+import { openPanel, type PanelView } from "../drawer/panels";
+import { useOfferedPanels } from "../drawer/useOfferedPanels";
+import { healthReader } from "../lists/rows";
 import { WithResource } from "../lists/WithResource";
 import { useObject, useTable } from "../live/hooks";
 import { MetricsTab } from "../metrics/MetricsTab";
-import { usageSource } from "../metrics/usage";
+import { NODE_METRICS, POD_METRICS, usageSource } from "../metrics/usage";
 import { PodDiagnosis } from "../pods/PodDiagnosis";
 import { podsOf } from "../pods/podsOf";
+import { TimelineTab } from "../timeline/TimelineTab";
 import { listAddress, objectAddress } from "../ui/addresses";
 import { Boundary } from "../ui/Boundary";
 import { Empty, WhenLoaded } from "../ui/States";
 import { StatusLabel } from "../ui/Status";
 import { View } from "../ui/View";
+import { isWorkload } from "../workloads/health";
+import { WorkloadDiagnosis } from "../workloads/WorkloadDiagnosis";
 import { OverviewTab } from "./OverviewTab";
 import "./object.css";
 
-const LogsTab = lazy(() => import("../logs/LogsTab"));
+const Logs = lazy(() => import("../logs/Logs"));
 const RelatedTab = lazy(() => import("../related/RelatedTab"));
-const ShellTab = lazy(() => import("../terminal/ShellTab"));
 const YamlTab = lazy(() => import("../editor/YamlTab"));
 
 interface ObjectProps {
   resource: ServedResource;
   object: KubeObject;
+}
+
+interface ObjectTabsProps extends ObjectProps {
+  panels: PanelView[];
+  maySeeUsage: boolean;
 }
 
 interface ObjectTab {
@@ -40,57 +50,74 @@ interface ObjectTab {
   content: ReactElement;
 }
 
-function useTabs({ resource, object }: ObjectProps): ObjectTab[] {
-  const { namespace } = object.metadata;
-  const pod = isKind(object, PODS) ? object : undefined;
-  const name = pod?.metadata.name;
-  const usage = usageSource(object);
-  const mayReadLogs = useCan({ verb: "get", resource: PODS, subresource: "log", namespace, name });
-  const mayExecute = useCan({ verb: "create", resource: PODS, subresource: "exec", namespace, name });
-  const maySeeUsage = useCan({ verb: "list", resource: usage?.resource ?? PODS, namespace });
+function LogsTab({ resource, object }: ObjectProps): ReactElement {
+  const { search } = useLocation();
+  const navigate = useNavigate();
+  const moveToDrawer = (): void => {
+    openPanel({ view: "Logs", resource, target: object.metadata, settings: search });
+    void navigate(objectAddress(resource, object.metadata));
+  };
+  const button = (
+    <Button variant="link" onClick={moveToDrawer}>
+      Keep open in the drawer
+    </Button>
+  );
+  return <Logs object={object} moreControls={button} />;
+}
 
+/** A shell only runs in the drawer. Its address opens it there, and goes on to the pod's page. */
+function OpenShell({ resource, object }: ObjectProps): ReactElement {
+  const { search } = useLocation();
+  const { namespace, name } = object.metadata;
+  useEffect(
+    () => openPanel({ view: "Shell", resource, target: { namespace, name }, settings: search }),
+    [resource, namespace, name, search],
+  );
+  return <Navigate to={objectAddress(resource, object.metadata)} replace />;
+}
+
+function tabsOf({ resource, object, panels, maySeeUsage }: ObjectTabsProps): ObjectTab[] {
+  const usage = usageSource(object);
   const tabs: ObjectTab[] = [{ id: "", title: "Overview", content: <OverviewTab resource={resource} object={object} /> }];
-  if (mayReadLogs && namespace && (pod || podsOf(object))) {
-    tabs.push({ id: "logs", title: "Logs", content: <LogsTab object={object} /> });
+  if (isWorkload(resource)) {
+    tabs.push({ id: "timeline", title: "Timeline", content: <TimelineTab workload={object} /> });
   }
-  if (mayExecute && pod) {
-    tabs.push({ id: "shell", title: "Shell", content: <ShellTab pod={pod} /> });
+  if (panels.includes("Logs") && (isKind(object, PODS) || podsOf(object))) {
+    tabs.push({ id: "logs", title: "Logs", content: <LogsTab resource={resource} object={object} /> });
   }
   if (maySeeUsage && usage) {
-    tabs.push({ id: "metrics", title: "Metrics", content: <MetricsTab source={usage} /> });
+    tabs.push({ id: "metrics", title: "Metrics", content: <MetricsTab object={object} source={usage} /> });
   }
   tabs.push({ id: "related", title: "Related", content: <RelatedTab object={object} /> });
   tabs.push({ id: "yaml", title: "YAML", content: <YamlTab resource={resource} object={object} /> });
   return tabs;
 }
 
-function ObjectTabs({ resource, object }: ObjectProps): ReactElement {
-  const { tab: current = "" } = useParams();
+function ObjectTabs(props: ObjectTabsProps): ReactElement {
+  const { resource, object, panels } = props;
+  const { tab: currentId = "" } = useParams();
   const navigate = useNavigate();
-  const tabs = useTabs({ resource, object });
+  const tabs = tabsOf(props);
+  const current = tabs.find(({ id }) => id === currentId);
+  if (currentId === "shell" && panels.includes("Shell")) {
+    return <OpenShell resource={resource} object={object} />;
+  }
   return (
     <>
-      {isKind(object, PODS) && <PodDiagnosis pod={object} />}
       <Tabs
         className="object-tabs"
         aria-label="Views of the object"
-        activeKey={current}
+        activeKey={currentId}
         onSelect={(_event, id) => navigate(objectAddress(resource, object.metadata, String(id)))}
       >
         {tabs.map(({ id, title }) => (
           <Tab key={id} eventKey={id} title={<TabTitleText>{title}</TabTitleText>} tabContentId="object-tab" />
         ))}
       </Tabs>
-      <div
-        id="object-tab"
-        role="tabpanel"
-        aria-label={tabs.find(({ id }) => id === current)?.title}
-        className="stack tab-content"
-      >
-        <Boundary key={current}>
-          {tabs.find(({ id }) => id === current)?.content ?? (
-            <Empty title="This object has no such view, or your roles do not allow it" />
-          )}
+      <div id="object-tab" role="tabpanel" aria-label={current?.title} className="stack tab-content">
+        {isKind(object, PODS) ? <PodDiagnosis pod={object} /> : <WorkloadDiagnosis workload={object} />}
+        <Boundary key={currentId}>
+          {current?.content ?? <Empty title="This object has no such view, or your roles do not allow it" />}
         </Boundary>
       </div>
     </>
@@ -99,11 +126,19 @@ function ObjectTabs({ resource, object }: ObjectProps): ReactElement {
 
 function ObjectView({ resource }: { resource: ServedResource }): ReactElement {
   const parameters = useParams();
-  const name = parameters.name ?? "";
-  const namespace = resource.isNamespaced ? parameters.namespace : undefined;
-  const loaded = useObject({ resource, namespace, name });
-  const table = useTable({ resource, namespace, name }).data;
-  const state = plainText(table?.items[0]?.cells[stateColumn(table.columns)]);
+  const target = { namespace: resource.isNamespaced ? parameters.namespace : undefined, name: parameters.name ?? "" };
+  const { namespace, name } = target;
+  const loaded = useObject({ resource, ...target });
+  const table = useTable({ resource, ...target });
+  const row = table.data?.items[0];
+  const health = row && healthReader(table.data?.columns ?? [])(row);
+  const actions = useOfferedActions(resource, target, [health?.text ?? ""]);
+  const panels = useOfferedPanels(resource, target);
+  const maySeeUsage = useCan({ verb: "list", resource: resource.kind === NODES.kind ? NODE_METRICS : POD_METRICS, namespace });
+  // Everything appears at once, so that no tab or button moves under the pointer.
+  const isKnown = actions && panels && maySeeUsage !== undefined && (table.data || table.error);
+  const object = isKnown ? loaded.data : undefined;
+
   const breadcrumb = (
     <Breadcrumb>
       <BreadcrumbItem>
@@ -113,17 +148,28 @@ function ObjectView({ resource }: { resource: ServedResource }): ReactElement {
       </BreadcrumbItem>
     </Breadcrumb>
   );
+  const buttons = object && (
+    <>
+      {panels?.includes("Shell") && (
+        <Button variant="secondary" onClick={() => openPanel({ view: "Shell", resource, target })}>
+          Shell
+        </Button>
+      )}
+      <ActionButtons actions={actions ?? []} resource={resource} targets={[object.metadata]} />
+    </>
+  );
   return (
-    <View
-      title={name}
-      breadcrumb={breadcrumb}
-      badge={state && <StatusLabel text={state} />}
-      actions={loaded.data && <ObjectActions resource={resource} object={loaded.data} />}
-    >
-      <WhenLoaded loaded={loaded}>
-        {(object) =>
-          object ? (
-            <ObjectTabs key={object.metadata.uid} resource={resource} object={object} />
+    <View title={name} breadcrumb={breadcrumb} badge={health && <StatusLabel {...health} />} actions={buttons}>
+      <WhenLoaded loaded={{ data: object, error: loaded.error }}>
+        {(found) =>
+          found ? (
+            <ObjectTabs
+              key={found.metadata.uid}
+              resource={resource}
+              object={found}
+              panels={panels ?? []}
+              maySeeUsage={maySeeUsage === true}
+            />
           ) : (
             <Empty title={`There is no such ${resource.kind}`}>
               It may have been deleted. If one with this name is created, it appears here.

@@ -1,70 +1,27 @@
 import type { ReactElement } from "react";
 import { useCan } from "../access/rights";
-import { CONFIG_MAPS, EVENTS, isKind, PODS, type Resource, SECRETS } from "../api/resources";
-import type { Event, KubeObject, Pod } from "../api/types";
-import { listAt, textAt } from "../lib/json";
+import { EVENTS, PODS, type Resource } from "../api/resources";
+import type { Event, KubeObject } from "../api/types";
+import { describe } from "../describe/describe";
+import { type FactList, Facts, hasFacts } from "../describe/Facts";
+import { listAt } from "../lib/json";
+import { cellText, serverColumns } from "../lists/rows";
 import { TableSection } from "../lists/TableSection";
-import { useObjects } from "../live/hooks";
-import { containerState, containersOf } from "../pods/containers";
-import { eventsOf, eventsSource, lastSeen } from "../pods/events";
+import { useObjects, useTable } from "../live/hooks";
+import { eventCount, eventsOf, eventsSource, lastSeen } from "../pods/events";
 import { podsOf } from "../pods/podsOf";
-import { Age } from "../ui/Age";
+import { useOwnerFilter } from "../pods/useOwnPods";
+import { Age, useTimedText } from "../ui/Age";
 import { SmallTable } from "../ui/SmallTable";
 import { WhenLoaded } from "../ui/States";
 import { Status } from "../ui/Status";
-import { conditionTone } from "../ui/tone";
 import { Section } from "../ui/View";
-import { DataSection } from "./DataSection";
-import { Details } from "./Details";
+import { ConditionTable } from "./Conditions";
+import { Metadata } from "./Metadata";
 
 const MAX_EVENTS = 100;
-
-function Containers({ pod }: { pod: Pod }): ReactElement {
-  return (
-    <Section title="Containers">
-      <SmallTable
-        label="Containers"
-        rows={containersOf(pod)}
-        rowKey={({ name }) => name}
-        columns={{
-          Name: ({ name, role }) => (role === "main" ? name : `${name} (${role})`),
-          Image: ({ image }) => image,
-          State: (container) => <Status text={containerState(container)} />,
-          Ready: ({ status }) => (status?.ready ? "yes" : "no"),
-          Restarts: ({ status }) => status?.restartCount ?? 0,
-          "Last exit code": ({ status }) => (status?.state?.terminated ?? status?.lastState?.terminated)?.exitCode ?? "–",
-        }}
-      />
-    </Section>
-  );
-}
-
-/** A custom object may have anything in this place, so only texts are taken from it. */
-function Conditions({ object }: { object: KubeObject }): ReactElement | null {
-  const conditions = listAt(object, "status.conditions").map((condition, index) => ({
-    index,
-    text: (field: string): string => textAt(condition, field) ?? "",
-  }));
-  if (conditions.length === 0) {
-    return null;
-  }
-  return (
-    <Section title="Conditions">
-      <SmallTable
-        label="Conditions"
-        rows={conditions}
-        rowKey={({ index }) => index}
-        columns={{
-          Type: ({ text }) => text("type"),
-          Status: ({ text }) => <Status text={text("status")} tone={conditionTone(text("type"), text("status"))} />,
-          Since: ({ text }) => <Age time={text("lastTransitionTime")} />,
-          Reason: ({ text }) => text("reason"),
-          Message: ({ text }) => text("message"),
-        }}
-      />
-    </Section>
-  );
-}
+/** The metadata has these already. */
+const REPEATED_COLUMNS = ["Name", "Age", "Created At"];
 
 function EventTable({ events }: { events: Event[] }): ReactElement {
   if (events.length === 0) {
@@ -75,12 +32,14 @@ function EventTable({ events }: { events: Event[] }): ReactElement {
       label="Events"
       rows={events.slice(0, MAX_EVENTS)}
       rowKey={({ metadata }) => `${metadata.namespace}/${metadata.name}`}
+      mainColumn="Message"
       columns={{
         "Last seen": (event) => <Age time={lastSeen(event)} suffix=" ago" />,
         Type: (event) => <Status text={event.type ?? "Normal"} />,
         Reason: (event) => event.reason,
         Message: (event) => event.message,
-        Count: (event) => event.series?.count ?? event.count ?? 1,
+        From: (event) => event.source?.component ?? event.reportingComponent,
+        Count: eventCount,
       }}
     />
   );
@@ -95,18 +54,50 @@ function Events({ object }: { object: KubeObject }): ReactElement {
   );
 }
 
+function TimedText({ text }: { text: (now: number) => string }): string {
+  return useTimedText(text);
+}
+
+/** What `kubectl get -o wide` prints for the object. */
+function useColumnFacts(resource: Resource, { metadata: { namespace, name } }: KubeObject): FactList {
+  const table = useTable({ resource, namespace, name }).data;
+  const row = table?.items[0];
+  const facts = new Map<string, ReactElement>();
+  for (const column of serverColumns(table?.columns ?? [])) {
+    if (row && column.text(row) && !REPEATED_COLUMNS.includes(column.name)) {
+      facts.set(column.name, <TimedText text={(now) => cellText(row, column, now)} />);
+    }
+  }
+  return Object.fromEntries(facts);
+}
+
 export function OverviewTab({ resource, object }: { resource: Resource; object: KubeObject }): ReactElement {
-  const { namespace } = object.metadata;
-  const maySeePods = useCan({ verb: "list", resource: PODS, namespace });
-  const maySeeEvents = useCan({ verb: "list", resource: EVENTS, namespace });
   const pods = podsOf(object);
+  const maySeePods = useCan({ verb: "list", resource: PODS, namespace: pods?.namespace });
+  const isOwnPod = useOwnerFilter(object);
+  const maySeeEvents = useCan({ verb: "list", resource: EVENTS, namespace: object.metadata.namespace });
+  const { summary, leading, sections } = describe(object, useColumnFacts(resource, object));
+  const conditions = listAt(object, "status.conditions");
   return (
     <div className="overview stack">
-      <Details resource={resource} object={object} />
-      {isKind(object, PODS) && <Containers pod={object} />}
-      {(isKind(object, SECRETS) || isKind(object, CONFIG_MAPS)) && <DataSection object={object} />}
-      {pods && maySeePods && <TableSection source={pods} />}
-      <Conditions object={object} />
+      <div className="columns">
+        {hasFacts(summary) && (
+          <Section title="Summary">
+            <Facts facts={summary} />
+          </Section>
+        )}
+        <Section title="Metadata">
+          <Metadata resource={resource} object={object} />
+        </Section>
+      </div>
+      {leading}
+      {pods && maySeePods && isOwnPod && <TableSection source={pods} isShown={isOwnPod} />}
+      {sections}
+      {conditions.length > 0 && (
+        <Section title="Conditions">
+          <ConditionTable conditions={conditions} />
+        </Section>
+      )}
       {maySeeEvents && <Events object={object} />}
     </div>
   );

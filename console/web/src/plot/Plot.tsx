@@ -12,6 +12,9 @@ export function Plot({ title, ...chart }: ChartProps & { title: string }): React
       <Boundary>
         <UPlotChart {...chart} />
       </Boundary>
+      {chart.marks && chart.marks.length > 0 && (
+        <p className="subtle">Dashed: {chart.marks.map(({ label, value }) => `${label} ${chart.format(value)}`).join(", ")}</p>
+      )}
     </Section>
   );
 }

@@ -23,7 +23,14 @@ const PALETTES: Record<Theme, { text: string; grid: string; lines: string[] }> =
   },
 };
 
+/** A dashed line across the plot, such as a limit. */
+export interface Mark {
+  label: string;
+  value: number;
+}
+
 export interface ChartProps {
+  marks?: Mark[];
   data: PlotData;
   format: (value: number) => string;
   /** The axis reaches at least this value, so that noise does not look like a peak. */
@@ -42,7 +49,27 @@ function timeRange(chart: uPlot, isPerSecond: boolean | undefined): uPlot.Range.
   return isPerSecond ? [first, Math.max(last, first + 1)] : [Math.min(first, last - MIN_SPAN_SECONDS), last];
 }
 
-function optionsFor({ data, format, minTop, steps, isPerSecond }: ChartProps, current: Theme, width: number): uPlot.Options {
+function drawMarks(chart: uPlot, marks: Mark[], colour: string): void {
+  const { ctx: canvas, bbox: area } = chart;
+  canvas.save();
+  canvas.strokeStyle = colour;
+  canvas.lineWidth = uPlot.pxRatio;
+  canvas.setLineDash([6 * uPlot.pxRatio, 4 * uPlot.pxRatio]);
+  canvas.beginPath();
+  for (const { value } of marks) {
+    const y = Math.round(chart.valToPos(value, "y", true)) + 0.5;
+    canvas.moveTo(area.left, y);
+    canvas.lineTo(area.left + area.width, y);
+  }
+  canvas.stroke();
+  canvas.restore();
+}
+
+function optionsFor(
+  { data, format, minTop, steps, isPerSecond, marks = [] }: ChartProps,
+  current: Theme,
+  width: number,
+): uPlot.Options {
   const { text, grid, lines } = PALETTES[current];
   const axis = { stroke: text, font: FONT, grid: { stroke: grid, width: 1 }, ticks: { show: false } };
   const formatTime = (time: number): string => (isPerSecond ? `${time} s` : formatClock(time * 1000));
@@ -72,8 +99,9 @@ function optionsFor({ data, format, minTop, steps, isPerSecond }: ChartProps, cu
         time: !isPerSecond,
         range: (chart) => timeRange(chart, isPerSecond),
       },
-      y: { range: (_chart, _min, max) => [0, Math.max(max * 1.1, minTop)] },
+      y: { range: (_chart, _min, max) => [0, Math.max(max * 1.1, minTop, ...marks.map(({ value }) => value * 1.1))] },
     },
+    hooks: { draw: [(chart) => drawMarks(chart, marks, text)] },
     axes: [
       { ...axis, size: 30, space: 90, values: (_chart, ticks) => ticks.map(formatTime) },
       { ...axis, size: 72, ...(steps && { incrs: steps }), values: (_chart, ticks) => ticks.map(format) },
@@ -93,7 +121,7 @@ export default function UPlotChart(props: ChartProps): ReactElement {
   const element = useRef<HTMLDivElement>(null);
   const chart = useRef<uPlot>(null);
   const currentTheme = useStore(theme);
-  const labels = props.data.series.map(({ label }) => label).join();
+  const labels = JSON.stringify([props.data.series.map(({ label }) => label), props.marks]);
   const create = useEffectEvent(
     (parent: HTMLElement) => new uPlot(optionsFor(props, currentTheme, parent.clientWidth), aligned(props.data), parent),
   );

@@ -27,7 +27,7 @@ export interface Diagnosis {
 }
 
 /** Ends the sentence with the first sentence of a message from the cluster, if there is one. */
-function say(severity: Diagnosis["severity"], start: string, message?: string): Diagnosis {
+export function say(severity: Diagnosis["severity"], start: string, message?: string): Diagnosis {
   const detail = message
     ?.trim()
     .split(/\.\s|\n/)[0]
@@ -84,10 +84,9 @@ function whyUnscheduled({ pod }: Evidence): Diagnosis {
   );
 }
 
-function describeEnd({ name }: PodContainer, end: ContainerStateTerminated, { pod, events }: Evidence): [string, string?] {
+function describeEnd({ name, spec }: PodContainer, end: ContainerStateTerminated, { events }: Evidence): [string, string?] {
   if (end.reason === "OOMKilled") {
-    const limit = [...(pod.spec?.initContainers ?? []), ...(pod.spec?.containers ?? [])].find((found) => found.name === name)
-      ?.resources?.limits?.memory;
+    const limit = spec.resources?.limits?.memory;
     return [limit ? `it needed more than its ${limit} of memory` : "it ran out of memory"];
   }
   if (end.reason === "StartError" || end.reason === "ContainerCannotRun") {

@@ -13,6 +13,10 @@ export function lastSeen(event: Event): string {
   return event.series?.lastObservedTime ?? event.lastTimestamp ?? event.eventTime ?? event.metadata.creationTimestamp ?? "";
 }
 
+export function eventCount(event: Event): number {
+  return event.series?.count ?? event.count ?? 1;
+}
+
 /** Newest first, without those of an earlier object with the same name. Events of a node may have its name as the UID. */
 export function eventsOf({ metadata }: KubeObject, events: Event[]): Event[] {
   const own = events.filter(({ involvedObject: { uid } }) => !uid || uid === metadata.uid || uid === metadata.name);

@@ -13,6 +13,7 @@ import { counted } from "../lib/format";
 import { useStore } from "../lib/store";
 import { useObjectLists } from "../live/hooks";
 import type { Source } from "../live/LiveList";
+import { isFailing } from "../pods/containers";
 import { podsOf } from "../pods/podsOf";
 import { objectAddress } from "../ui/addresses";
 import { Empty, Loading } from "../ui/States";
@@ -67,6 +68,9 @@ function podState(object: KubeObject | undefined): { text: string; tone: Tone } 
   const isReady = object.status?.conditions?.some(({ type, status }) => type === "Ready" && status === "True");
   if (object.status?.phase === "Succeeded") {
     return { text: ", completed", tone: "neutral" };
+  }
+  if (object.status?.phase === "Failed" || isFailing(object)) {
+    return { text: ", failing", tone: "danger" };
   }
   return isReady ? { text: ", ready", tone: "success" } : { text: ", not ready", tone: "warning" };
 }

@@ -22,7 +22,7 @@ import { SmallTable } from "../ui/SmallTable";
 import { Empty, Loading } from "../ui/States";
 import { useParameter } from "../ui/useParameter";
 import { View } from "../ui/View";
-import { matcherFor, type Summary } from "./match";
+import { kindRank, matcherFor, type Summary } from "./match";
 
 const METADATA_LIST = "application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io,application/json";
 const PAGE_ITEMS = 5000;
@@ -93,6 +93,7 @@ function Results({
           label="Results"
           rows={rows}
           rowKey={({ resource, object }) => `${resourceId(resource)}/${object.namespace}/${object.name}`}
+          mainColumn="Name"
           columns={{
             Name: ({ resource, object }) => <Link to={objectAddress(resource, object)}>{object.name}</Link>,
             Kind: ({ resource }) => <Label isCompact>{resource.kind}</Label>,
@@ -115,7 +116,14 @@ export function SearchPage(): ReactElement {
 
   const results =
     resources && mayList && namespace !== undefined ? (
-      <Results query={query} resources={resources.filter(isSearched).filter(mayList)} namespace={namespace} />
+      <Results
+        query={query}
+        resources={resources
+          .filter(isSearched)
+          .filter(mayList)
+          .sort((left, right) => kindRank(left) - kindRank(right))}
+        namespace={namespace}
+      />
     ) : (
       <Loading />
     );

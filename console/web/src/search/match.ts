@@ -23,3 +23,25 @@ export function matcherFor(query: string, resource: Resource): (object: Summary)
     });
   return (object) => tests.every((test) => test(object));
 }
+
+/** What people mostly look for. Most other objects with the same name exist because of one of these. */
+const LEADING_KINDS = [
+  "Deployment",
+  "StatefulSet",
+  "DaemonSet",
+  "CronJob",
+  "Service",
+  "Ingress",
+  "HTTPRoute",
+  "Namespace",
+  "Node",
+  "Job",
+  "Pod",
+];
+const GENERATED_KINDS = ["ReplicaSet", "ControllerRevision", "EndpointSlice", "Endpoints", "Lease"];
+
+/** Results are ordered by this number. */
+export function kindRank({ kind }: Resource): number {
+  const position = LEADING_KINDS.indexOf(kind);
+  return position >= 0 ? position : LEADING_KINDS.length + 1 + GENERATED_KINDS.indexOf(kind);
+}

@@ -14,8 +14,23 @@ export function useNow(): number {
   return useSyncExternalStore(clock.subscribe, clock.get);
 }
 
-export function Age({ time, suffix = "" }: { time: string | undefined; suffix?: string }): ReactElement | null {
-  const age = useTimedText((now) => (time ? formatAge(secondsSince(time, now)) : ""));
+interface AgeProps {
+  time: string | undefined;
+  suffix?: string;
+  /** Says `5m ago`, or `in 5m` for a time that is still to come. */
+  isRelative?: boolean;
+}
+
+/** The browser's clock may be this far behind the cluster's. */
+const CLOCK_SKEW_SECONDS = 2;
+
+function formatRelative(seconds: number): string {
+  return seconds < -CLOCK_SKEW_SECONDS ? `in ${formatAge(-seconds)}` : `${formatAge(seconds)} ago`;
+}
+
+export function Age({ time, suffix = "", isRelative }: AgeProps): ReactElement | null {
+  const format = isRelative ? formatRelative : formatAge;
+  const age = useTimedText((now) => (time ? format(secondsSince(time, now)) : ""));
   if (!time) {
     return null;
   }

@@ -12,26 +12,31 @@ interface DialogProps {
   isDisabled?: boolean;
   isWide?: boolean;
   /** If it fails, the dialog shows why. */
-  onConfirm: () => Promise<unknown>;
+  onConfirm?: () => Promise<unknown>;
   onClose: () => void;
   children: ReactNode;
 }
 
-/** Asks before something is changed. */
+/** Asks before something is changed. It stays open while it works, so that no failure goes unseen. */
 export function Dialog(props: DialogProps): ReactElement {
   const { title, confirm, cancel = "Cancel", isDangerous, isDisabled, isWide, onConfirm, onClose, children } = props;
   const id = useId();
   const task = useTask();
   const isBlocked = isDisabled || task.isRunning || !confirm;
   return (
-    <Modal isOpen variant={isWide ? "medium" : "small"} onClose={onClose} aria-labelledby={`${id}-title`}>
+    <Modal
+      isOpen
+      variant={isWide ? "medium" : "small"}
+      onClose={task.isRunning ? undefined : onClose}
+      aria-labelledby={`${id}-title`}
+    >
       <ModalHeader title={title} labelId={`${id}-title`} titleIconVariant={isDangerous ? "warning" : undefined} />
       <ModalBody tabIndex={0}>
         <Form
           id={id}
           onSubmit={(event) => {
             event.preventDefault();
-            if (!isBlocked) {
+            if (onConfirm && !isBlocked) {
               task.run(onConfirm);
             }
           }}
@@ -52,7 +57,7 @@ export function Dialog(props: DialogProps): ReactElement {
             {confirm}
           </Button>
         )}
-        <Button variant="link" onClick={onClose}>
+        <Button variant="link" isDisabled={task.isRunning} onClick={onClose}>
           {cancel}
         </Button>
       </ModalFooter>

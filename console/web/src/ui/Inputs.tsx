@@ -55,16 +55,18 @@ interface ChoiceProps extends InputProps<string> {
   options: string[];
   /** The text for the empty value. Without it, there is no such option. */
   emptyText?: string;
+  /** The text for an option, if it is not the value itself. */
+  describe?: (option: string) => string;
 }
 
-export function Choice({ label, value, onChange, options, emptyText }: ChoiceProps): ReactElement {
+export function Choice({ label, value, onChange, options, emptyText, describe }: ChoiceProps): ReactElement {
   // An address may name an option that is gone.
   const shown = value === "" || options.includes(value) ? options : [...options, value];
   return (
     <FormSelect className="choice" aria-label={label} value={value} onChange={(_event, chosen) => onChange(chosen)}>
       {emptyText && <FormSelectOption value="" label={emptyText} />}
       {shown.map((option) => (
-        <FormSelectOption key={option} value={option} label={option} />
+        <FormSelectOption key={option} value={option} label={describe?.(option) ?? option} />
       ))}
     </FormSelect>
   );

@@ -8,11 +8,12 @@ interface ObjectLinkProps {
   kind: string;
   namespace: string | undefined;
   name: string;
+  /** By default, the kind and the name. */
+  text?: string;
 }
 
 /** A reference to a kind that the cluster does not serve stays plain text. */
-export function ObjectLink({ apiVersion, kind, namespace, name }: ObjectLinkProps): ReactElement {
+export function ObjectLink({ apiVersion, kind, namespace, name, text = `${kind} ${name}` }: ObjectLinkProps): ReactElement {
   const resource = findByKind(useDiscovery().data, apiVersion, kind);
-  const text = `${kind} ${name}`;
   return resource ? <Link to={objectAddress(resource, { namespace, name })}>{text}</Link> : <span>{text}</span>;
 }

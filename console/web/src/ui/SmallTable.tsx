@@ -7,10 +7,12 @@ interface SmallTableProps<T> {
   rowKey: (row: T) => string | number;
   /** The heading of each column, and what it shows of a row. */
   columns: Record<string, (row: T) => ReactNode>;
+  /** The heading of the column with long texts, which gets the room that is left. */
+  mainColumn?: string;
 }
 
 /** For a few rows whose cells may wrap. On a narrow screen, each row becomes a list. */
-export function SmallTable<T>({ label, rows, rowKey, columns }: SmallTableProps<T>): ReactElement {
+export function SmallTable<T>({ label, rows, rowKey, columns, mainColumn }: SmallTableProps<T>): ReactElement {
   return (
     <Table aria-label={label} role="table" variant="compact" className="small-table">
       <Thead noWrap>
@@ -25,7 +27,7 @@ export function SmallTable<T>({ label, rows, rowKey, columns }: SmallTableProps<
           <Tr key={rowKey(row)}>
             {Object.entries(columns).map(([heading, cell]) => (
               <Td key={heading} dataLabel={heading}>
-                <div>{cell(row)}</div>
+                <div className={heading === mainColumn ? "main-cell" : undefined}>{cell(row)}</div>
               </Td>
             ))}
           </Tr>

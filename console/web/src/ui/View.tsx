@@ -2,6 +2,7 @@
 
 import { PageSection, Title } from "@patternfly/react-core";
 import { type ReactElement, type ReactNode, useEffect, useId } from "react";
+import { useClusterName } from "../cluster/reports";
 
 export function useDocumentTitle(title: string): void {
   useEffect(() => {
@@ -21,7 +22,8 @@ interface ViewProps {
 }
 
 export function View({ title, breadcrumb, badge, description, actions, children }: ViewProps): ReactElement {
-  useDocumentTitle(title);
+  const cluster = useClusterName();
+  useDocumentTitle(cluster ? `${title} · ${cluster}` : title);
   return (
     <PageSection className="view" isFilled hasBodyWrapper={false}>
       <div className="view-header">

@@ -5,6 +5,9 @@ import { type Query, type Resource, resourceId, withQuery } from "../api/resourc
 /** Stands for the namespace of an object that has none. */
 export const NO_NAMESPACE = "-";
 
+/** The filter of a list for all states that are yellow or red. */
+export const NEEDS_ATTENTION = "Needs attention";
+
 /** The namespace is in the address also if it is empty, which means all namespaces. */
 export function inNamespace(address: string, namespace: string | undefined): string {
   if (namespace === undefined) {
@@ -21,4 +24,8 @@ export function objectAddress(resource: Resource, object: { namespace?: string; 
   const namespace = (resource.isNamespaced && object.namespace) || NO_NAMESPACE;
   const address = `/object/${resourceId(resource)}/${encodeURIComponent(namespace)}/${encodeURIComponent(object.name)}`;
   return tab ? `${address}/${tab}` : address;
+}
+
+export function releaseAddress(namespace: string, name: string): string {
+  return `/helm/${encodeURIComponent(namespace)}/${encodeURIComponent(name)}`;
 }
