@@ -24,6 +24,10 @@ use crate::{
     preemption::PreemptionPlan,
 };
 
+/// The reasons in the condition `PodScheduled` of a pod that has got no node.
+pub const UNSCHEDULABLE: &str = "Unschedulable";
+pub const SCHEDULER_ERROR: &str = "SchedulerError";
+
 /// An update from one of the watches.
 #[derive(Debug)]
 pub enum ObjectUpdate {
@@ -108,7 +112,7 @@ pub enum Action {
     ReportUnschedulable {
         pod: Arc<PodInfo>,
         message: String,
-        /// Of the pod's condition: `Unschedulable` or `SchedulerError`.
+        /// [`UNSCHEDULABLE`] or [`SCHEDULER_ERROR`].
         reason: &'static str,
         preemption: Option<PreemptionPlan>,
         /// Pods of lower priority that lose their nomination for the same node.

@@ -19,25 +19,31 @@ use trireme_placement::{pod_summary::PodSummary, volumes::VolumeWrite};
 use trireme_primitives::clock::Clock;
 
 use crate::{
-    action::{Action, ObjectUpdate},
+    action::{Action, ObjectUpdate, SCHEDULER_ERROR},
     config::SchedulerConfig,
-    devices::{claims::has_binding_conditions, writes::Outcome},
+    devices::{
+        claims::has_binding_conditions,
+        writes::{ClaimRelease, ClaimWrite, Outcome},
+    },
     forecast::{Forecast, Forecasts},
+    metrics::{AttemptResult, SchedulerMetrics},
+    pod::PodInfo,
+    queue::{Attempts, PendingPods},
     reports::UnschedulableReports,
     scheduler_core::SchedulerCore,
     writer::ApiWriter,
 };
 
 /// How many updates are applied before the next pods are scheduled, if updates keep arriving.
-const MAX_UPDATES_PER_TURN: usize = 1024;
-/// Between two turns, all other control loops run. With one pod in each, they would create pods faster than those are bound.
-const MAX_PODS_PER_TURN: usize = 32;
-const MAX_TURN: Duration = Duration::from_millis(20);
+const MAX_UPDATES_PER_BATCH: usize = 1024;
+/// The other control loops run between two batches. With one pod in a batch, they would create pods faster than the pods are bound.
+const MAX_PODS_PER_BATCH: usize = 32;
+const MAX_BATCH_DURATION: Duration = Duration::from_millis(20);
 
-/// The result of the writes for one pod, with the pod's uid.
+/// The result of the writes for one pod, with the pod or its uid.
 enum WriteResult {
-    Bound(Arc<str>),
-    BindingFailed(Arc<str>),
+    Bound(Arc<PodInfo>, Attempts),
+    BindingFailed(Arc<PodInfo>, Attempts),
     /// Has the writes that were not made, and the reason.
     VolumeWritesFailed(Arc<str>, Vec<VolumeWrite>, String),
     ClaimsWritten(Arc<str>, Vec<Outcome>, Result<(), String>),
@@ -84,11 +90,17 @@ impl Scheduler {
 
     /// Schedules pods until `shutdown` is cancelled. API errors do not end it: broken watches are retried with back-off, and failed
     /// bindings after the pod's back-off.
-    pub fn run(self, client: Client, clock: Arc<dyn Clock>, shutdown: CancellationToken) -> BoxFuture<'static, ()> {
-        Box::pin(self.schedule(client, clock, shutdown))
+    pub fn run(
+        self,
+        client: Client,
+        clock: Arc<dyn Clock>,
+        metrics: SchedulerMetrics,
+        shutdown: CancellationToken,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(self.schedule(client, clock, metrics, shutdown))
     }
 
-    async fn schedule(self, client: Client, clock: Arc<dyn Clock>, shutdown: CancellationToken) {
+    async fn schedule(self, client: Client, clock: Arc<dyn Clock>, metrics: SchedulerMetrics, shutdown: CancellationToken) {
         let Self { core, config, updates, forecast_requests, start, .. } = self;
         let events = RecorderSink::new(Arc::clone(&clock));
         let writer = ApiWriter::new(client.clone(), &events, &config, Arc::clone(&clock));
@@ -96,6 +108,7 @@ impl Scheduler {
             core,
             writer,
             clock,
+            metrics,
             reports: UnschedulableReports::default(),
             forecast_requests,
             writes: JoinSet::new(),
@@ -108,7 +121,7 @@ impl Scheduler {
 }
 
 fn subscribe_to_all(informers: &Informers, config: &SchedulerConfig) -> BoxStream<'static, ObjectUpdate> {
-    let kinds = [
+    let mut kinds = vec![
         subscribe(informers, ObjectUpdate::Node),
         informers.subscribe(PodSummary::of).map(ObjectUpdate::Pod).boxed(),
         subscribe(informers, ObjectUpdate::Claim),
@@ -125,13 +138,43 @@ fn subscribe_to_all(informers: &Informers, config: &SchedulerConfig) -> BoxStrea
         subscribe(informers, ObjectUpdate::Slice),
         subscribe(informers, ObjectUpdate::ResourceClaim),
     ];
-    let groups = config.has_pod_groups.then(|| subscribe(informers, ObjectUpdate::Group));
-    let taint_rules = config.has_device_taint_rules.then(|| subscribe(informers, ObjectUpdate::TaintRule));
-    stream::select_all(kinds.into_iter().chain(groups).chain(taint_rules)).boxed()
+    if config.has_pod_groups {
+        kinds.push(subscribe(informers, ObjectUpdate::Group));
+    }
+    if config.has_device_taint_rules {
+        kinds.push(subscribe(informers, ObjectUpdate::TaintRule));
+    }
+    stream::select_all(kinds).boxed()
 }
 
 fn subscribe<K: Watched>(informers: &Informers, wrap: fn(Update<K>) -> ObjectUpdate) -> BoxStream<'static, ObjectUpdate> {
     informers.subscribe(K::clone).map(wrap).boxed()
+}
+
+async fn bind(writer: ApiWriter, pod: Arc<PodInfo>, node: Arc<str>, attempts: Attempts) -> WriteResult {
+    // A panic counts as a failure too: until the core learns of the failure, the pod takes resources on the node.
+    let result = AssertUnwindSafe(writer.bind(&pod, &node)).catch_unwind().await;
+    match result {
+        Ok(Ok(())) => return WriteResult::Bound(pod, attempts),
+        Ok(Err(error)) => tracing::warn!(pod = pod.full_name(), %node, %error, "failed to bind a pod; retrying"),
+        Err(_) => tracing::error!(pod = pod.full_name(), %node, "panic while binding a pod; retrying"),
+    }
+    WriteResult::BindingFailed(pod, attempts)
+}
+
+async fn reserve_claims(writer: ApiWriter, pod: Arc<PodInfo>, node: Arc<str>, writes: Vec<ClaimWrite>) -> WriteResult {
+    let (outcomes, result) = writer.claims.reserve(&pod, &writes).await;
+    if result.is_ok() && writes.iter().any(|write| has_binding_conditions(&write.allocation)) {
+        writer.record_pending_conditions(&pod, &node);
+    }
+    WriteResult::ClaimsWritten(Arc::clone(&pod.uid), outcomes, result)
+}
+
+async fn release_claims(writer: ApiWriter, pod: Arc<PodInfo>, claims: Vec<ClaimRelease>) -> WriteResult {
+    if let Err(error) = writer.claims.release(&pod, &claims).await {
+        tracing::warn!(pod = pod.full_name(), error, "failed to release a pod's resource claims");
+    }
+    WriteResult::ClaimsReleased(Arc::clone(&pod.uid))
 }
 
 async fn write_volumes(writer: ApiWriter, uid: Arc<str>, mut writes: Vec<VolumeWrite>) -> WriteResult {
@@ -152,6 +195,7 @@ struct Driver {
     core: SchedulerCore,
     writer: ApiWriter,
     clock: Arc<dyn Clock>,
+    metrics: SchedulerMetrics,
     reports: UnschedulableReports,
     forecast_requests: mpsc::Receiver<oneshot::Sender<Forecast>>,
     /// The writes in flight.
@@ -160,15 +204,35 @@ struct Driver {
     start: Instant,
 }
 
+impl Drop for Driver {
+    /// A master that is no longer the leader must not report pods as pending.
+    fn drop(&mut self) {
+        self.metrics.set_pending_pods(PendingPods::default());
+    }
+}
+
 impl Driver {
     fn now(&self) -> Duration {
         self.start.elapsed()
     }
 
+    /// The scheduler's loop.
+    ///
+    /// Each iteration first applies the updates and write results that have arrived, so that decisions use the newest state. If pods
+    /// are waiting, it then schedules a batch of them and yields to the other tasks. Otherwise it sleeps until an update arrives, a
+    /// write ends, or a pod's back-off is over.
+    ///
+    /// The core counts a pod on its node as soon as it has decided, and the binding is written in the background. So the next
+    /// decision need not wait for the write, and cannot give the same room away again. If the binding fails, the core takes the pod
+    /// off the node and retries it after a back-off. No new pod is tried while `max_in_flight` writes are running.
+    ///
+    /// At shutdown, the running writes are dropped, although they may still take effect. The next scheduler must therefore start
+    /// from a view that includes them.
     async fn run(mut self, mut updates: impl Stream<Item = ObjectUpdate> + Unpin, shutdown: CancellationToken) {
         while !shutdown.is_cancelled() {
             self.apply_available(&mut updates);
             self.core.advance(self.now());
+            self.metrics.set_pending_pods(self.core.pending_pods());
             if let Ok(reply) = self.forecast_requests.try_recv() {
                 self.send_forecast(reply);
             }
@@ -205,7 +269,7 @@ impl Driver {
 
     /// Applies updates and write results that are available without waiting, so that the next decision uses the newest state.
     fn apply_available(&mut self, updates: &mut (impl Stream<Item = ObjectUpdate> + Unpin)) {
-        for _ in 0..MAX_UPDATES_PER_TURN {
+        for _ in 0..MAX_UPDATES_PER_BATCH {
             let Some(Some(update)) = unconstrained(updates.next()).now_or_never() else { break };
             self.core.apply(update, self.now());
         }
@@ -218,8 +282,8 @@ impl Driver {
     fn schedule_pods(&mut self) {
         self.schedule_next_pod();
         // The first pod may have paid for a new ranking, from which the others gain.
-        let deadline = Instant::now() + MAX_TURN;
-        for _ in 1..MAX_PODS_PER_TURN {
+        let deadline = Instant::now() + MAX_BATCH_DURATION;
+        for _ in 1..MAX_PODS_PER_BATCH {
             if !self.can_schedule() || Instant::now() >= deadline {
                 break;
             }
@@ -228,41 +292,49 @@ impl Driver {
     }
 
     fn schedule_next_pod(&mut self) {
-        let Some(action) = self.core.next(self.now()) else { return };
+        let is_decided = self.core.has_decided_action();
+        let earlier_preemptions = self.core.preemption_attempts();
+        let started = self.now();
+        let action = self.core.next(started);
+        if !is_decided {
+            self.metrics.observe_algorithm(self.now() - started, self.core.preemption_attempts() - earlier_preemptions);
+        }
+        if let Some(action) = action {
+            self.start_writes(action);
+        }
+    }
+
+    fn start_writes(&mut self, action: Action) {
         let writer = self.writer.clone();
         match action {
             Action::Bind { pod, node } => {
+                // The watch may remove the pod from the queue before the write has ended.
+                let attempts = self.core.attempts(&pod.uid);
+                self.writes.spawn(bind(writer, pod, node, attempts));
+            }
+            Action::BindVolumes { pod, writes } => {
+                self.writes.spawn(write_volumes(writer, Arc::clone(&pod.uid), writes));
+            }
+            Action::ReserveClaims { pod, node, writes } => {
+                self.writes.spawn(reserve_claims(writer, pod, node, writes));
+            }
+            Action::ReleaseClaims { pod, claims } => {
+                self.writes.spawn(release_claims(writer, pod, claims));
+            }
+            Action::ReportGroup { group, result } => {
                 self.writes.spawn(async move {
-                    // Panics count as failures, too: until the core learns of the failure, the pod takes resources on the node.
-                    match AssertUnwindSafe(writer.bind(&pod, &node)).catch_unwind().await {
-                        Ok(Ok(())) => return WriteResult::Bound(Arc::clone(&pod.uid)),
-                        Ok(Err(error)) => tracing::warn!(pod = pod.full_name(), %node, %error, "failed to bind a pod; retrying"),
-                        Err(_) => tracing::error!(pod = pod.full_name(), %node, "panic while binding a pod; retrying"),
-                    }
-                    WriteResult::BindingFailed(Arc::clone(&pod.uid))
+                    writer.report_group(&group, result).await;
+                    WriteResult::Done
                 });
             }
-            Action::BindVolumes { pod, writes } => drop(self.writes.spawn(write_volumes(writer, Arc::clone(&pod.uid), writes))),
-            Action::ReserveClaims { pod, node, writes } => drop(self.writes.spawn(async move {
-                let (outcomes, result) = writer.claims.reserve(&pod, &writes).await;
-                if result.is_ok() && writes.iter().any(|write| has_binding_conditions(&write.allocation)) {
-                    writer.record_pending_conditions(&pod, &node);
-                }
-                WriteResult::ClaimsWritten(Arc::clone(&pod.uid), outcomes, result)
-            })),
-            Action::ReleaseClaims { pod, claims } => drop(self.writes.spawn(async move {
-                if let Err(error) = writer.claims.release(&pod, &claims).await {
-                    tracing::warn!(pod = pod.full_name(), error, "failed to release a pod's resource claims");
-                }
-                WriteResult::ClaimsReleased(Arc::clone(&pod.uid))
-            })),
-            Action::ReportGroup { group, result } => drop(self.writes.spawn(async move {
-                writer.report_group(&group, result).await;
-                WriteResult::Done
-            })),
             Action::ReportBinding { pod, message } => writer.record_failure(&pod, message),
             Action::ReportUnschedulable { pod, message, reason, preemption, no_longer_nominated } => {
                 tracing::debug!(pod = pod.full_name(), message, "no node fits");
+                let result = if reason == SCHEDULER_ERROR { AttemptResult::Error } else { AttemptResult::Unschedulable };
+                self.metrics.observe_attempt(&pod.profile.name, result, self.core.attempts(&pod.uid), self.now());
+                if let Some(plan) = &preemption {
+                    self.metrics.observe_victims(plan.victims.len());
+                }
                 let report = self.reports.update(&pod.uid, pod.generation, message, self.clock.now());
                 self.writes.spawn(async move {
                     writer.report_unschedulable(&pod, reason, &report, preemption.as_ref()).await;
@@ -280,8 +352,14 @@ impl Driver {
 
     fn finish_write(&mut self, result: Result<WriteResult, tokio::task::JoinError>) {
         match result {
-            Ok(WriteResult::Bound(uid)) => self.reports.remove(&uid),
-            Ok(WriteResult::BindingFailed(uid)) => self.core.on_binding_failed(&uid, self.now()),
+            Ok(WriteResult::Bound(pod, attempts)) => {
+                self.metrics.observe_attempt(&pod.profile.name, AttemptResult::Scheduled, attempts, self.now());
+                self.reports.remove(&pod.uid);
+            }
+            Ok(WriteResult::BindingFailed(pod, attempts)) => {
+                self.metrics.observe_attempt(&pod.profile.name, AttemptResult::Error, attempts, self.now());
+                self.core.on_binding_failed(&pod.uid, self.now());
+            }
             Ok(WriteResult::VolumeWritesFailed(uid, writes, why)) => {
                 self.core.on_volume_writes_failed(&uid, &writes, &why, self.now())
             }

@@ -29,6 +29,7 @@ pub mod diagnosis;
 pub mod driver;
 pub mod forecast;
 mod journal;
+mod metrics;
 pub mod node;
 pub mod plugins;
 pub mod pod;
@@ -58,3 +59,4 @@ mod writer;
 
 pub use config::SchedulerConfig;
 pub use driver::Scheduler;
+pub use metrics::SchedulerMetrics;

@@ -36,12 +36,41 @@ enum PodState {
     InFlight,
 }
 
+/// The attempts to schedule one pod, including the one that is in flight.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Attempts {
+    pub count: u32,
+    pub first_started: Duration,
+    pub last_started: Duration,
+}
+
+/// How many pods are in each part of the queue.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PendingPods {
+    pub active: i64,
+    pub backoff: i64,
+    pub unschedulable: i64,
+    pub gated: i64,
+}
+
+impl PendingPods {
+    fn add(&mut self, state: &PodState, change: i64) {
+        match state {
+            PodState::Active => self.active += change,
+            PodState::Backoff { .. } => self.backoff += change,
+            PodState::Unschedulable { .. } => self.unschedulable += change,
+            PodState::Gated => self.gated += change,
+            PodState::InFlight => {}
+        }
+    }
+}
+
 #[derive(Debug)]
 struct Entry {
     pod: Arc<PodInfo>,
     /// Increases with each added pod.
     sequence: u64,
-    attempts: u32,
+    attempts: Attempts,
     state: PodState,
     /// The line whose next pod this one must wake.
     woken_from: Option<Arc<str>>,
@@ -72,6 +101,7 @@ pub struct SchedulingQueue {
     /// The uids of the pods that use each ResourceClaim.
     claim_users: BTreeSet<(ObjectKey, Arc<str>)>,
     next_sequence: u64,
+    pending: PendingPods,
 }
 
 impl SchedulingQueue {
@@ -85,7 +115,13 @@ impl SchedulingQueue {
             Some(entry) => entry,
             None => {
                 self.next_sequence += 1;
-                Entry { pod: Arc::clone(&pod), sequence: self.next_sequence, attempts: 0, state: ready(&pod), woken_from: None }
+                Entry {
+                    pod: Arc::clone(&pod),
+                    sequence: self.next_sequence,
+                    attempts: Attempts::default(),
+                    state: ready(&pod),
+                    woken_from: None,
+                }
             }
         };
         if !matches!(entry.state, PodState::InFlight | PodState::Backoff { .. }) {
@@ -129,6 +165,7 @@ impl SchedulingQueue {
     /// Removes an entry from all indexes. Only this function and [`Self::put`] change them.
     fn take(&mut self, uid: &str) -> Option<Entry> {
         let entry = self.entries.remove(uid)?;
+        self.pending.add(&entry.state, -1);
         let rank = (Reverse(entry.pod.priority), entry.sequence);
         match &entry.state {
             PodState::Gated | PodState::InFlight => return Some(entry),
@@ -150,6 +187,7 @@ impl SchedulingQueue {
     }
 
     fn put(&mut self, entry: Entry) {
+        self.pending.add(&entry.state, 1);
         let pod = || Arc::clone(&entry.pod);
         let rank = (Reverse(entry.pod.priority), entry.sequence);
         match &entry.state {
@@ -161,7 +199,9 @@ impl SchedulingQueue {
                 self.lines.entry(Arc::clone(line)).or_default().pods.insert((*backoff_until, entry.sequence), pod());
             }
         }
-        if let Some(group) = entry.pod.group.as_ref().filter(|_| !matches!(entry.state, PodState::Gated | PodState::InFlight)) {
+        if let Some(group) = &entry.pod.group
+            && !matches!(entry.state, PodState::Gated | PodState::InFlight)
+        {
             self.groups.entry(group.clone()).or_default().insert(rank, pod());
         }
         self.entries.insert(Arc::clone(&entry.pod.uid), entry);
@@ -192,20 +232,31 @@ impl SchedulingQueue {
         }
     }
 
-    pub fn attempts(&self, uid: &str) -> u32 {
-        self.entries.get(uid).map_or(0, |entry| entry.attempts)
+    pub fn attempts(&self, uid: &str) -> Attempts {
+        self.entries.get(uid).map(|entry| entry.attempts).unwrap_or_default()
+    }
+
+    pub fn pending_pods(&self) -> PendingPods {
+        self.pending
     }
 
     /// Starts an attempt for the next active pod.
-    pub fn pop(&mut self) -> Option<Arc<PodInfo>> {
+    pub fn pop(&mut self, now: Duration) -> Option<Arc<PodInfo>> {
         let pod = self.active.values().next().cloned()?;
-        self.start_attempt(&pod.uid);
+        self.start_attempt(&pod.uid, now);
         Some(pod)
     }
 
     /// The pod remains in the queue as in flight until it is removed or the attempt fails.
-    pub fn start_attempt(&mut self, uid: &str) {
-        self.change(uid, |entry| (entry.state, entry.attempts) = (PodState::InFlight, entry.attempts.saturating_add(1)));
+    pub fn start_attempt(&mut self, uid: &str, now: Duration) {
+        self.change(uid, |entry| {
+            entry.state = PodState::InFlight;
+            if entry.attempts.count == 0 {
+                entry.attempts.first_started = now;
+            }
+            entry.attempts.last_started = now;
+            entry.attempts.count = entry.attempts.count.saturating_add(1);
+        });
     }
 
     /// Wakes the next pod of the line that this pod came from. Call it when the pod has found a node.
@@ -233,7 +284,7 @@ impl SchedulingQueue {
         self.wake_next(&pod.uid, now);
         let backoff = self.backoff;
         self.change(&pod.uid, |entry| {
-            let backoff_until = now + backoff.after(entry.attempts);
+            let backoff_until = now + backoff.after(entry.attempts.count);
             let until = now + MAX_UNSCHEDULABLE_TIME;
             entry.state = PodState::Unschedulable { line: Arc::clone(&line), backoff_until, until };
         });
@@ -245,7 +296,7 @@ impl SchedulingQueue {
     /// The attempt failed for another reason, so the pod is retried after its back-off.
     pub fn back_off(&mut self, uid: &str, now: Duration) {
         let backoff = self.backoff;
-        self.change(uid, |entry| entry.state = PodState::Backoff { until: now + backoff.after(entry.attempts) });
+        self.change(uid, |entry| entry.state = PodState::Backoff { until: now + backoff.after(entry.attempts.count) });
     }
 
     /// Wakes the lines for which `may_help` returns true for one of the filters that rejected nodes.
@@ -255,7 +306,9 @@ impl SchedulingQueue {
             first.is_some_and(|pod| line.plugins.is_empty() || line.plugins.iter().any(|plugin| may_help(pod, *plugin)))
         };
         let helped: Vec<Arc<str>> = self.lines.iter().filter(|(_, line)| is_helped(line)).map(|(name, _)| name.clone()).collect();
-        helped.into_iter().for_each(|line| self.wake_first(line, now));
+        for line in helped {
+            self.wake_first(line, now);
+        }
     }
 
     /// Activates pods whose back-off is over, and those that were unschedulable for [`MAX_UNSCHEDULABLE_TIME`].

@@ -24,6 +24,7 @@ pub mod meta;
 pub mod node_feed;
 pub mod object_stream;
 pub mod queue;
+pub mod queue_metrics;
 pub mod recorder;
 pub mod retry;
 #[cfg(feature = "testing")]

@@ -4,7 +4,7 @@
 
 use std::{
     cmp::{Ordering, Reverse},
-    collections::{BinaryHeap, HashMap, HashSet, VecDeque},
+    collections::{BinaryHeap, HashMap, VecDeque, hash_map::Entry},
     fmt::Debug,
     hash::Hash,
     panic::AssertUnwindSafe,
@@ -19,7 +19,10 @@ use tokio::{sync::Notify, task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, debug, debug_span, error, warn};
 
-use crate::error::{ControllerError, is_conflict};
+use crate::{
+    error::{ControllerError, is_conflict},
+    queue_metrics::{Backlog, HasBacklog, QueueMetrics, track_backlog},
+};
 
 /// The back-off after the first failure. It doubles with each further one, as in client-go's item rate limiter.
 const BASE_DELAY: Duration = Duration::from_millis(5);
@@ -27,7 +30,7 @@ const BASE_DELAY: Duration = Duration::from_millis(5);
 const MAX_DELAY: Duration = Duration::from_secs(60);
 /// After this many passes, a worker lets other tasks run. A pass with nothing to do never waits, and a new leader makes one for
 /// each object.
-const PASSES_PER_TURN: usize = 16;
+const PASSES_BETWEEN_YIELDS: usize = 16;
 
 /// When to reconcile a key again after a successful pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,13 +65,13 @@ impl<K> Ord for Delayed<K> {
     }
 }
 
-struct State<K> {
+struct QueuedKeys<K> {
     /// The keys for the next free workers, in order. They are in `dirty` and not in `processing`.
     ready: VecDeque<K>,
-    /// All keys that must be reconciled.
-    dirty: HashSet<K>,
-    /// The keys that workers are reconciling.
-    processing: HashSet<K>,
+    /// All keys that must be reconciled, and since when.
+    dirty: HashMap<K, Instant>,
+    /// The keys that workers are reconciling, and since when.
+    processing: HashMap<K, Instant>,
     /// Keys to add later. An entry is valid only if `due` has the same time for its key.
     delayed: BinaryHeap<Reverse<Delayed<K>>>,
     /// The earliest time at which each delayed key must be added.
@@ -76,18 +79,34 @@ struct State<K> {
     /// The number of consecutive failures of each key.
     failures: HashMap<K, u32>,
     jitter: StdRng,
+    metrics: QueueMetrics,
 }
 
-impl<K: Clone + Eq + Hash> State<K> {
+impl<K: Clone + Eq + Hash> QueuedKeys<K> {
+    /// Returns whether the key has become ready for a worker.
     fn add(&mut self, key: K) -> bool {
-        if !self.dirty.insert(key.clone()) || self.processing.contains(&key) {
+        let Entry::Vacant(entry) = self.dirty.entry(key.clone()) else { return false };
+        entry.insert(Instant::now());
+        self.metrics.adds.inc();
+        if self.processing.contains_key(&key) {
             return false;
         }
         self.ready.push_back(key);
         true
     }
 
+    /// Hands the first ready key to a worker.
+    fn start_processing(&mut self, now: Instant) -> Option<K> {
+        let key = self.ready.pop_front()?;
+        assert!(self.processing.insert(key.clone(), now).is_none(), "a ready key must not be in processing");
+        if let Some(added) = self.dirty.remove(&key) {
+            self.metrics.queue_duration.observe((now - added).as_secs_f64());
+        }
+        Some(key)
+    }
+
     fn add_at(&mut self, key: K, due: Instant) {
+        self.metrics.retries.inc();
         if self.due.get(&key).is_some_and(|earlier| *earlier <= due) {
             return;
         }
@@ -114,23 +133,29 @@ impl<K: Clone + Eq + Hash> State<K> {
 /// The queue of one control loop.
 pub struct WorkQueue<K> {
     name: &'static str,
-    state: Mutex<State<K>>,
+    state: Mutex<QueuedKeys<K>>,
     wake: Notify,
 }
 
 impl<K: Clone + Eq + Hash + Debug + Send> WorkQueue<K> {
     /// An empty queue. The same `seed` gives the same jitter.
-    pub fn new(name: &'static str, seed: u64) -> Arc<Self> {
-        let state = State {
+    pub fn new(name: &'static str, seed: u64) -> Arc<Self>
+    where
+        K: 'static,
+    {
+        let state = QueuedKeys {
             ready: VecDeque::new(),
-            dirty: HashSet::new(),
-            processing: HashSet::new(),
+            dirty: HashMap::new(),
+            processing: HashMap::new(),
             delayed: BinaryHeap::new(),
             due: HashMap::new(),
             failures: HashMap::new(),
             jitter: StdRng::seed_from_u64(seed),
+            metrics: QueueMetrics::new(name),
         };
-        Arc::new(WorkQueue { name, state: Mutex::new(state), wake: Notify::new() })
+        let queue = Arc::new(WorkQueue { name, state: Mutex::new(state), wake: Notify::new() });
+        track_backlog(name, Arc::<Self>::downgrade(&queue));
+        queue
     }
 
     /// Adds a key for the next free worker.
@@ -180,10 +205,9 @@ impl<K: Clone + Eq + Hash + Debug + Send> WorkQueue<K> {
         loop {
             let next_due = {
                 let mut state = self.state.lock();
-                let next_due = state.add_due_keys(Instant::now());
-                if let Some(key) = state.ready.pop_front() {
-                    assert!(state.processing.insert(key.clone()), "a ready key must not be in processing");
-                    state.dirty.remove(&key);
+                let now = Instant::now();
+                let next_due = state.add_due_keys(now);
+                if let Some(key) = state.start_processing(now) {
                     if !state.ready.is_empty() {
                         self.wake.notify_one();
                     }
@@ -206,12 +230,27 @@ impl<K: Clone + Eq + Hash + Debug + Send> WorkQueue<K> {
     /// Ends the processing of a key. If it was added meanwhile, it becomes ready again.
     pub fn done(&self, key: &K) {
         let mut state = self.state.lock();
-        state.processing.remove(key);
-        if state.dirty.contains(key) {
+        if let Some(started) = state.processing.remove(key) {
+            state.metrics.work_duration.observe(started.elapsed().as_secs_f64());
+        }
+        if state.dirty.contains_key(key) {
             state.ready.push_back(key.clone());
             drop(state);
             self.wake.notify_one();
         }
+    }
+}
+
+impl<K: Send> HasBacklog for WorkQueue<K> {
+    fn backlog(&self) -> Backlog {
+        let state = self.state.lock();
+        let mut backlog = Backlog { depth: state.dirty.len(), ..Backlog::default() };
+        for started in state.processing.values() {
+            let running = started.elapsed();
+            backlog.unfinished_work += running;
+            backlog.longest_pass = backlog.longest_pass.max(running);
+        }
+        backlog
     }
 }
 
@@ -246,7 +285,7 @@ where
         tasks.spawn(async move {
             let work = async {
                 loop {
-                    for _ in 0..PASSES_PER_TURN {
+                    for _ in 0..PASSES_BETWEEN_YIELDS {
                         let key = queue.next().await;
                         let span = debug_span!("reconcile", controller = queue.name, ?key);
                         let result = AssertUnwindSafe(reconcile(key.clone())).catch_unwind().instrument(span).await;

@@ -11,7 +11,7 @@ use trireme_placement::volumes::VolumeWrite;
 
 use super::SchedulerCore;
 use crate::{
-    action::Action,
+    action::{Action, SCHEDULER_ERROR, UNSCHEDULABLE},
     devices::{
         demand::Obstacle,
         writes::{ClaimRelease, ReleaseCause},
@@ -28,13 +28,12 @@ use crate::{
 const GROUP_BACKOFF: Duration = Duration::from_secs(1);
 /// A pod that waits for a claim from a template is not reported in its first attempts. It needs two if all goes well.
 const QUIET_ATTEMPTS: u32 = 2;
-const UNSCHEDULABLE: &str = "Unschedulable";
 
 impl SchedulerCore {
     /// The next action, if there is one. A pod that fits is assigned to its node at once, before the binding is written.
     pub fn next(&mut self, now: Duration) -> Option<Action> {
         while self.is_ready() && self.due.is_empty() {
-            let pod = self.queue.pop()?;
+            let pod = self.queue.pop(now)?;
             match pod.group.clone() {
                 Some(group) => self.schedule_group(pod, &group, now),
                 None => self.schedule_pod(pod, now),
@@ -50,7 +49,7 @@ impl SchedulerCore {
             Err(diagnosis) => diagnosis,
         };
         let passes_soon = matches!(diagnosis.device_obstacle.as_deref(), Some(Obstacle::Transient(_) | Obstacle::Unlisted(_)));
-        if passes_soon && self.queue.attempts(&pod.uid) <= QUIET_ATTEMPTS {
+        if passes_soon && self.queue.attempts(&pod.uid).count <= QUIET_ATTEMPTS {
             self.release_leftovers(&pod);
             self.queue.wake_next(&pod.uid, now);
             return self.queue.back_off(&pod.uid, now);
@@ -79,15 +78,22 @@ impl SchedulerCore {
             && pod.profile.preemption.is_some()
             && !diagnosis.is_error()
             && diagnosis.claim_to_deallocate.is_none();
-        let result = is_possible.then(|| self.algorithm.preempt(&pod, &mut self.cluster, &diagnosis));
-        let message = diagnosis.message(result.as_ref().and_then(|result| result.as_ref().err()).map(String::as_str));
-        let preemption = result.and_then(Result::ok);
+        let mut preemption = None;
+        let mut why_no_preemption = None;
+        if is_possible {
+            self.preemption_attempts += 1;
+            match self.algorithm.preempt(&pod, &mut self.cluster, &diagnosis) {
+                Ok(plan) => preemption = Some(plan),
+                Err(why) => why_no_preemption = Some(why),
+            }
+        }
+        let message = diagnosis.message(why_no_preemption.as_deref());
         let mut no_longer_nominated = Vec::new();
         if let Some(plan) = &preemption {
             no_longer_nominated = self.cluster.remove_lower_nominations(&plan.node, pod.priority);
             self.cluster.nominate(&pod, Some(&plan.node));
         }
-        let reason = if diagnosis.is_error() { "SchedulerError" } else { UNSCHEDULABLE };
+        let reason = if diagnosis.is_error() { SCHEDULER_ERROR } else { UNSCHEDULABLE };
         self.mark_unschedulable(&pod, diagnosis.plugins, now);
         if let Some(key) = diagnosis.claim_to_deallocate {
             self.release_claims(&pod, vec![ClaimRelease { key: *key, cause: ReleaseCause::InTheWay }]);
@@ -127,12 +133,18 @@ impl SchedulerCore {
         if needed > 1 {
             pods.extend(self.queue.members(key).cloned());
         }
-        pods[1..].iter().for_each(|other| self.queue.start_attempt(&other.uid));
+        for other in &pods[1..] {
+            self.queue.start_attempt(&other.uid, now);
+        }
         match group.place(key, &pods, &mut self.algorithm, &mut self.cluster) {
             Ok(reservations) => {
                 let placed: HashSet<Arc<str>> = reservations.iter().map(|it| Arc::clone(&it.pod.uid)).collect();
-                reservations.into_iter().for_each(|reservation| self.start_binding(reservation, now));
-                pods.iter().filter(|pod| !placed.contains(&pod.uid)).for_each(|pod| self.queue.activate(&pod.uid));
+                for reservation in reservations {
+                    self.start_binding(reservation, now);
+                }
+                for pod in pods.iter().filter(|pod| !placed.contains(&pod.uid)) {
+                    self.queue.activate(&pod.uid);
+                }
                 self.report_group(key, true, "");
             }
             Err(why) => {
@@ -141,7 +153,9 @@ impl SchedulerCore {
                 }
                 let message = format!("pod group is unschedulable: {why}");
                 // Without plugins, every event leads to another attempt.
-                pods.into_iter().for_each(|pod| self.reject(pod, message.clone(), BTreeSet::new(), now));
+                for pod in pods {
+                    self.reject(pod, message.clone(), BTreeSet::new(), now);
+                }
                 self.report_group(key, false, &message);
             }
         }

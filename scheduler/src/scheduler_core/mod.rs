@@ -22,7 +22,7 @@ use crate::{
     forecast::Forecast,
     pod_groups::Groups,
     profile::Profile,
-    queue::SchedulingQueue,
+    queue::{Attempts, PendingPods, SchedulingQueue},
     queueing_hints::{self, ClusterEvent},
     schedule::ScheduleAlgorithm,
     waiting_pods::{WaitingPod, WaitingPods},
@@ -55,6 +55,8 @@ pub struct SchedulerCore {
     /// Actions that are decided. They come before the next pod of the queue.
     due: VecDeque<Action>,
     listed: ListedKinds,
+    /// How often it has searched for pods to preempt.
+    preemption_attempts: u64,
 }
 
 impl SchedulerCore {
@@ -62,9 +64,11 @@ impl SchedulerCore {
         // `--runtime-config` can switch these kinds off, so only the pods that need them wait for their lists.
         let mut cluster = Cluster::new();
         cluster.storage.csi.unlisted = ["CSIDriver", "CSINode", "CSIStorageCapacity", "VolumeAttachment"].into();
-        let kinds = ["DeviceClass", "ResourceClaim", "ResourceSlice"].into_iter();
-        let kinds = kinds.chain(config.has_device_taint_rules.then_some("DeviceTaintRule"));
-        cluster.change_devices(|view| view.unlisted = kinds.collect());
+        let mut device_kinds = vec!["DeviceClass", "ResourceClaim", "ResourceSlice"];
+        if config.has_device_taint_rules {
+            device_kinds.push("DeviceTaintRule");
+        }
+        cluster.change_devices(|view| view.unlisted = device_kinds.into_iter().collect());
         Self {
             profiles: config.profiles.clone(),
             groups: Groups::default(),
@@ -76,6 +80,7 @@ impl SchedulerCore {
             claimed: ClaimedPods::default(),
             due: VecDeque::new(),
             listed: ListedKinds::default(),
+            preemption_attempts: 0,
         }
     }
 
@@ -92,6 +97,23 @@ impl SchedulerCore {
     /// Whether a pod can be scheduled now.
     pub fn has_work(&self) -> bool {
         self.is_ready() && (self.queue.has_active() || !self.due.is_empty())
+    }
+
+    /// Whether [`Self::next`] would return an action that is already decided, without trying another pod.
+    pub fn has_decided_action(&self) -> bool {
+        !self.due.is_empty()
+    }
+
+    pub fn attempts(&self, uid: &str) -> Attempts {
+        self.queue.attempts(uid)
+    }
+
+    pub fn pending_pods(&self) -> PendingPods {
+        self.queue.pending_pods()
+    }
+
+    pub fn preemption_attempts(&self) -> u64 {
+        self.preemption_attempts
     }
 
     /// A copy of the view with the pods that wait for a node. `None` until [`Self::is_ready`].
@@ -135,7 +157,9 @@ impl SchedulerCore {
     fn on_claim_changed(&mut self, claim: &ObjectKey, now: Duration) {
         // No pod has been tried during the first lists.
         if self.is_ready() {
-            self.waiting.using(claim).into_iter().for_each(|waiting| self.check_waiting_pod(waiting, now));
+            for waiting in self.waiting.using(claim) {
+                self.check_waiting_pod(waiting, now);
+            }
             self.requeue_pods(ClusterEvent::ClaimChanged(claim), now);
         }
     }
@@ -167,7 +191,9 @@ impl SchedulerCore {
 
     fn forget_volume_writes(&mut self, writes: &[VolumeWrite], now: Duration) {
         let claims: Vec<ObjectKey> = writes.iter().filter_map(|write| self.cluster.storage.forget(write)).collect();
-        claims.iter().for_each(|claim| self.on_claim_changed(claim, now));
+        for claim in &claims {
+            self.on_claim_changed(claim, now);
+        }
         self.requeue_pods(ClusterEvent::StorageOfferChanged, now);
     }
 

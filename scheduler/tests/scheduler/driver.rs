@@ -4,20 +4,26 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use http::Method;
 use jiff::Timestamp;
+use prometheus_client::{encoding::text::encode, registry::Registry};
 use serde_json::Value;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use trireme_controlloop::{Informers, testing::FakeApi};
 use trireme_primitives::clock::SystemClock;
-use trireme_scheduler::{Scheduler, SchedulerConfig};
+use trireme_scheduler::{Scheduler, SchedulerConfig, SchedulerMetrics};
 
 use crate::common::{NodeCase, PodCase};
 
 /// Runs the scheduler during `scenario`, and checks that it shuts down afterwards.
 async fn with_scheduler(api: &FakeApi, scenario: impl Future<Output = ()>) {
+    with_measured_scheduler(api, SchedulerMetrics::default(), scenario).await;
+}
+
+async fn with_measured_scheduler(api: &FakeApi, metrics: SchedulerMetrics, scenario: impl Future<Output = ()>) {
     let client = api.client();
     let shutdown = CancellationToken::new();
     let informers = Informers::new(client.clone(), TaskTracker::new(), shutdown.clone(), 1);
-    let running = Scheduler::new(&informers, SchedulerConfig::default()).run(client, Arc::new(SystemClock), shutdown.clone());
+    let running =
+        Scheduler::new(&informers, SchedulerConfig::default()).run(client, Arc::new(SystemClock), metrics, shutdown.clone());
     let scenario = async {
         scenario.await;
         shutdown.cancel();
@@ -138,4 +144,43 @@ async fn a_pod_preempts_one_of_lower_priority() {
     assert!(api.get("pods", "low").is_none());
     assert!(has_event(&api, "low", "Preempted", "Preempted by pod default/high on node only"));
     assert_eq!(api.get("pods", "high").unwrap()["status"]["nominatedNodeName"], "only");
+}
+
+#[tokio::test]
+async fn the_metrics_count_attempts_and_pending_pods() {
+    let api = FakeApi::default();
+    api.fail(Method::POST, "/binding", 403, 1);
+    api.put(node("{name: only}"));
+    let [fitting, mut unschedulable, mut gated] =
+        ["fits", "stuck", "gated"].map(|name| pods(&format!("{{name: {name}}}")).remove(0));
+    unschedulable["spec"]["nodeSelector"] = serde_json::json!({ "disk": "missing" });
+    gated["spec"]["schedulingGates"] = serde_json::json!([{ "name": "example.com/wait" }]);
+    for pod in [fitting, unschedulable, gated] {
+        api.put(pod);
+    }
+    let metrics = SchedulerMetrics::default();
+    let mut registry = Registry::default();
+    metrics.register(&mut registry);
+    let scrape = || {
+        let mut text = String::new();
+        encode(&mut text, &registry).unwrap();
+        text
+    };
+    let expected = [
+        r#"scheduler_schedule_attempts_total{profile="default-scheduler",result="error"} 1"#,
+        r#"scheduler_schedule_attempts_total{profile="default-scheduler",result="scheduled"} 1"#,
+        r#"scheduler_scheduling_attempt_duration_seconds_count{profile="default-scheduler",result="scheduled"} 1"#,
+        r#"scheduler_pod_scheduling_sli_duration_seconds_count{attempts="2"} 1"#,
+        r#"scheduler_pending_pods{queue="active"} 0"#,
+        r#"scheduler_pending_pods{queue="unschedulable"} 1"#,
+        r#"scheduler_pending_pods{queue="gated"} 1"#,
+    ];
+    let scenario = async {
+        while !expected.iter().all(|series| scrape().lines().any(|line| line == *series)) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    with_measured_scheduler(&api, metrics, scenario).await;
+    assert!(scrape().contains(r#"result="unschedulable"}"#));
+    assert!(scrape().contains(r#"scheduler_pending_pods{queue="gated"} 0"#), "a scheduler that has stopped has no pending pods");
 }

@@ -20,8 +20,8 @@ use trireme_tests::{
 };
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// What kube-prometheus' alerts select of the masters, where a healthy cluster has it.
-const OF_MASTERS: [&str; 9] = [
+/// What kube-prometheus' alerts and dashboards select of the masters, where a healthy cluster has it.
+const OF_MASTERS: [&str; 14] = [
     r#"apiserver_request_total{verb="POST",code="201"}"#,
     r#"apiserver_request_sli_duration_seconds_bucket{verb="PUT",scope="resource",le=~"1(\\.0)?"}"#,
     "apiserver_client_certificate_expiration_seconds_count > 0",
@@ -31,6 +31,11 @@ const OF_MASTERS: [&str; 9] = [
     "etcd_network_peer_round_trip_time_seconds_count > 0",
     "etcd_network_peer_sent_failures_total",
     "etcd_disk_backend_commit_duration_seconds_bucket",
+    r#"scheduler_scheduling_attempt_duration_seconds_count{result="scheduled"} > 0"#,
+    "scheduler_pod_scheduling_sli_duration_seconds_bucket > 0",
+    "scheduler_scheduling_algorithm_duration_seconds_count > 0",
+    r#"workqueue_depth{name="deployment-controller"}"#,
+    "workqueue_adds_total > 0 and workqueue_queue_duration_seconds_count > 0",
 ];
 const OF_NODES: [&str; 7] = [
     r#"kubelet_node_name{node="node-1"} 1"#,

@@ -23,7 +23,7 @@ use trireme_federation::FederationConfig;
 use trireme_kinds::features::Gate;
 use trireme_placement::federation::Placed;
 use trireme_primitives::{clock::Clock, ip_cidr::IpCidr};
-use trireme_scheduler::{Scheduler, SchedulerConfig};
+use trireme_scheduler::{Scheduler, SchedulerConfig, SchedulerMetrics};
 use trireme_storage::{model::Term, planted_bug, store::Store};
 
 use super::{master_leases, standby::Standby, voters::Voters};
@@ -64,6 +64,7 @@ pub struct Leader {
     /// Whether `trireme init` or `join` has set up this machine.
     pub is_managed: bool,
     pub zone_metrics: ZoneMetrics,
+    pub scheduler_metrics: SchedulerMetrics,
     pub clock: Arc<dyn Clock>,
 }
 
@@ -296,7 +297,7 @@ impl Leader {
         let reconciling = stop.clone().run_until_cancelled_owned(reconciling);
         loops.spawn(async move { reconciling.await.unwrap_or_default() });
         if let Some(scheduler) = scheduler {
-            loops.spawn(scheduler.run(scheduler_client, self.clock.clone(), stop.clone()));
+            loops.spawn(scheduler.run(scheduler_client, self.clock.clone(), self.scheduler_metrics.clone(), stop.clone()));
         }
         loops
     }

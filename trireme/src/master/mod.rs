@@ -30,7 +30,7 @@ use trireme_consensus::Consensus;
 use trireme_controllers::ZoneMetrics;
 use trireme_machine::managed::ManagedMember;
 use trireme_primitives::clock::SystemClock;
-use trireme_scheduler::SchedulerConfig;
+use trireme_scheduler::{SchedulerConfig, SchedulerMetrics};
 
 pub use self::resources::{MemberResources, Resources};
 use self::{
@@ -164,7 +164,12 @@ impl ControlLoops {
         let api_server = servers.api_server.clone();
         let is_ready = move || api_server.is_serving();
         let zone_metrics = ZoneMetrics::default();
-        servers.api_server.register_metrics(|registry| zone_metrics.register(registry));
+        let scheduler_metrics = SchedulerMetrics::default();
+        servers.api_server.register_metrics(|registry| {
+            zone_metrics.register(registry);
+            scheduler_metrics.register(registry);
+            trireme_controlloop::queue_metrics::register(registry);
+        });
         let leader = Leader {
             api_server: servers.api_server.clone(),
             consensus: consensus.clone(),
@@ -178,6 +183,7 @@ impl ControlLoops {
             provider_dir: settings.provider_dir.clone(),
             is_managed: settings.managed,
             zone_metrics,
+            scheduler_metrics,
             clock: Arc::new(SystemClock),
         };
         Self {

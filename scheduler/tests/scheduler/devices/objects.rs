@@ -9,7 +9,7 @@ use tokio_util::{
 };
 use trireme_controlloop::Informers;
 use trireme_primitives::clock::SystemClock;
-use trireme_scheduler::{Scheduler, SchedulerConfig};
+use trireme_scheduler::{Scheduler, SchedulerConfig, SchedulerMetrics};
 
 use crate::common::{NodeCase, PodCase};
 
@@ -20,7 +20,7 @@ pub fn start_scheduler(client: kube::Client, seed: u64) -> AbortOnDropHandle<()>
         let _stops_informers = shutdown.clone().drop_guard();
         let informers = Informers::new(client.clone(), TaskTracker::new(), shutdown.clone(), 1);
         let config = SchedulerConfig { seed, has_device_taint_rules: true, ..SchedulerConfig::default() };
-        Scheduler::new(&informers, config).run(client, Arc::new(SystemClock), shutdown).await;
+        Scheduler::new(&informers, config).run(client, Arc::new(SystemClock), SchedulerMetrics::default(), shutdown).await;
     }))
 }
 
