@@ -75,10 +75,10 @@ pub struct NodeNetwork {
     config: NetworkConfig,
     encryption: Option<Encryption>,
     gate: Arc<Gate>,
-    state: Mutex<State>,
+    state: Mutex<PodNetworkState>,
 }
 
-struct State {
+struct PodNetworkState {
     allocator: AddressAllocator,
     host_ports: HostPorts,
     /// Empty until the node has its pod ranges.
@@ -98,7 +98,7 @@ struct Kernel {
 
 impl NodeNetwork {
     pub fn open(config: NetworkConfig) -> Result<NodeNetwork, NetworkError> {
-        let state = State {
+        let state = PodNetworkState {
             allocator: AddressAllocator::open(config.state_dir.join("addresses"))?,
             host_ports: HostPorts::open(config.state_dir.join("host-ports"))?,
             ranges: Vec::new(),
@@ -187,7 +187,7 @@ impl NodeNetwork {
         state.host_ports.repair().await
     }
 
-    async fn configure(&self, state: &mut State) -> Result<(), NetworkError> {
+    async fn configure(&self, state: &mut PodNetworkState) -> Result<(), NetworkError> {
         if state.ranges.is_empty() {
             return Ok(());
         }
@@ -196,7 +196,7 @@ impl NodeNetwork {
     }
 
     /// Sets what the node's own pods need.
-    async fn configure_node(&self, state: &mut State) -> Result<Kernel, NetworkError> {
+    async fn configure_node(&self, state: &mut PodNetworkState) -> Result<Kernel, NetworkError> {
         let netlink = Netlink::open()?;
         let uplink = Uplink::find(&netlink.handle, self.config.node_address).await?;
         forward_packets(&state.ranges)?;
@@ -206,7 +206,7 @@ impl NodeNetwork {
     }
 
     /// Sets the routes to all pods, once the other nodes are known.
-    async fn configure_routes(&self, state: &State, Kernel { netlink, uplink }: &Kernel) -> Result<(), NetworkError> {
+    async fn configure_routes(&self, state: &PodNetworkState, Kernel { netlink, uplink }: &Kernel) -> Result<(), NetworkError> {
         let Some(peers) = &state.peers else { return Ok(()) };
         let handle = &netlink.handle;
         // The Node object of this machine's former name may still exist.
@@ -252,7 +252,7 @@ impl NodeNetwork {
         Ok(Some(index))
     }
 
-    async fn apply_packet_rules(&self, state: &mut State, uplink: &Uplink) -> Result<(), NetworkError> {
+    async fn apply_packet_rules(&self, state: &mut PodNetworkState, uplink: &Uplink) -> Result<(), NetworkError> {
         // While the other nodes are unknown, the rules of an earlier process are better than new ones.
         if state.peers.is_none() && packet_rules::exist().await {
             return Ok(());
@@ -345,7 +345,7 @@ impl PodNetwork for NodeNetwork {
             if state.ranges.is_empty() {
                 return Err(NetworkError::NotConfigured);
             }
-            let State { allocator, ranges, .. } = &mut *state;
+            let PodNetworkState { allocator, ranges, .. } = &mut *state;
             ranges.iter().map(|range| allocator.allocate(*range, &attachment.sandbox_id)).collect::<Result<Vec<_>, _>>()
         };
         let connected = match allocated {

@@ -58,7 +58,7 @@ struct Purged {
     marker: Vec<u8>,
 }
 
-struct State {
+struct LogTracking {
     bounds: LogBounds,
     sizes: LogSizes,
     /// A failed append may have left records on disk after `bounds.last`. The next append deletes them.
@@ -69,7 +69,7 @@ struct State {
 #[derive(Clone)]
 pub struct RaftLog {
     engine: Arc<dyn Engine>,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<LogTracking>>,
     metrics: StorageMetrics,
 }
 
@@ -78,7 +78,7 @@ impl RaftLog {
     pub fn open(engine: Arc<dyn Engine>) -> Result<Self, LogError> {
         format::check_or_initialize(engine.as_ref(), Purpose::Log)?;
         let (bounds, sizes) = engine::read(engine.as_ref(), load_bounds)?;
-        let state = State { bounds, sizes, unclean_tail: false };
+        let state = LogTracking { bounds, sizes, unclean_tail: false };
         Ok(Self { engine, state: Arc::new(Mutex::new(state)), metrics: StorageMetrics::default() })
     }
 
@@ -233,7 +233,7 @@ impl RaftLog {
     }
 }
 
-impl State {
+impl LogTracking {
     /// The index of the next record. `None` if the log never had a record: then any index can be the first.
     fn expected_next(&self) -> Option<u64> {
         self.bounds.last.or(self.bounds.purged).map(|index| index + 1)

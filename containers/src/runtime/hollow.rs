@@ -60,11 +60,11 @@ pub struct HollowRuntime {
 struct Inner {
     config: HollowConfig,
     clock: Arc<dyn Clock>,
-    state: Mutex<State>,
+    state: Mutex<HollowPods>,
     changed: Notify,
 }
 
-struct State {
+struct HollowPods {
     /// By pod uid.
     pods: HashMap<String, HollowPod>,
     /// The pod's uid by the id of a container or sandbox.
@@ -96,7 +96,7 @@ struct HollowPod {
 
 impl HollowRuntime {
     pub fn new(config: HollowConfig, clock: Arc<dyn Clock>) -> Self {
-        let state = State {
+        let state = HollowPods {
             pods: HashMap::new(),
             owners: HashMap::new(),
             events: VecDeque::new(),
@@ -149,7 +149,7 @@ fn finish(container: &mut ContainerStatus, exit_code: i32, signal: i32, now: Tim
     container.reason = if exit_code == 0 { "Completed" } else { "Error" }.to_owned();
 }
 
-impl State {
+impl HollowPods {
     fn id(&mut self, pod: &PodIdentity) -> String {
         self.next_id += 1;
         let id = format!("{:032x}{:032x}", fingerprint(&pod.uid), self.next_id);

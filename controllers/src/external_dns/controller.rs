@@ -51,11 +51,11 @@ struct Controller {
     namespaces: Arc<Informer<Namespace>>,
     gateway_kinds: GatewayKinds,
     /// By the name of the zone's Secret.
-    states: Mutex<BTreeMap<String, State>>,
+    states: Mutex<BTreeMap<String, SentRecords>>,
 }
 
 /// What has been sent to a zone since that time, with that version of its Secret.
-struct State {
+struct SentRecords {
     since: Instant,
     version: Option<String>,
     sent: BTreeMap<String, Wanted>,
@@ -121,7 +121,7 @@ impl Controller {
         let version = secret.metadata.resource_version.clone();
         let earlier = earlier.filter(|state| state.version == version && state.since.elapsed() < REFRESH_INTERVAL);
         let mut state =
-            earlier.unwrap_or(State { since: Instant::now(), version, sent: BTreeMap::new(), warned: BTreeSet::new() });
+            earlier.unwrap_or(SentRecords { since: Instant::now(), version, sent: BTreeMap::new(), warned: BTreeSet::new() });
         let next = match Zone::of(&secret) {
             Ok(zone) => self.update(&secret, &zone, &mut state).await,
             Err(why) => {
@@ -138,7 +138,7 @@ impl Controller {
         next
     }
 
-    async fn update(&self, secret: &Secret, zone: &Zone, state: &mut State) -> Result<Next, ControllerError> {
+    async fn update(&self, secret: &Secret, zone: &Zone, state: &mut SentRecords) -> Result<Next, ControllerError> {
         let holders = self.read_holders(secret).await?;
         let wanted = self.wanted(zone, &holders, state).await?;
         self.write_holders(secret, &holders, &wanted).await?;
@@ -190,7 +190,7 @@ impl Controller {
         &self,
         zone: &Zone,
         holders: &Holders,
-        state: &mut State,
+        state: &mut SentRecords,
     ) -> Result<BTreeMap<String, Wanted>, ControllerError> {
         let sources = Sources {
             gateway_objects: self.gateway_kinds.objects().await?,

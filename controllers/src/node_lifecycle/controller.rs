@@ -14,7 +14,7 @@ use trireme_primitives::zones::FAILOVER_PART;
 
 use super::{
     health::is_unknown,
-    monitor::{Monitor, State},
+    monitor::{Monitor, MonitorState},
     pod_index::PodIndex,
     zones::{Rates, Zones},
 };
@@ -40,7 +40,7 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         grace: config.node_grace,
         startup_grace: config.node_startup_grace,
         has_zone_failover: !config.disabled.contains(FAILOVER_PART),
-        state: Mutex::new(State::new(Zones::new(rates))),
+        state: Mutex::new(MonitorState::new(Zones::new(rates))),
         must_check: AtomicBool::new(false),
     });
     let taint = context

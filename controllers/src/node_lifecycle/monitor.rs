@@ -58,13 +58,13 @@ pub struct Monitor {
     pub grace: Duration,
     pub startup_grace: Duration,
     pub has_zone_failover: bool,
-    pub state: Mutex<State>,
+    pub state: Mutex<MonitorState>,
     /// A node has become Unknown, or no longer is. The state of its zone must not wait for the next period.
     pub must_check: AtomicBool,
 }
 
 /// What the monitor remembers between checks.
-pub struct State {
+pub struct MonitorState {
     heartbeats: HashMap<String, Heartbeat>,
     overload: Overload,
     zones: Zones,
@@ -74,9 +74,9 @@ pub struct State {
     is_every_zone_silent: bool,
 }
 
-impl State {
+impl MonitorState {
     pub fn new(zones: Zones) -> Self {
-        State {
+        MonitorState {
             heartbeats: HashMap::new(),
             overload: Overload::default(),
             zones,
@@ -190,7 +190,7 @@ impl Monitor {
     }
 
     /// Returns for how long each of the nodes has been silent.
-    fn observe_heartbeats(&self, state: &mut State, nodes: &[Arc<Node>], now: Instant) -> Vec<Duration> {
+    fn observe_heartbeats(&self, state: &mut MonitorState, nodes: &[Arc<Node>], now: Instant) -> Vec<Duration> {
         let mut silences = Vec::with_capacity(nodes.len());
         for node in nodes {
             let node_name = name(&node.metadata);

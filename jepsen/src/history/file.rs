@@ -22,10 +22,10 @@ pub struct HistoryWriter {
 struct Inner {
     /// Time zero of the run.
     origin: Instant,
-    state: Mutex<State>,
+    state: Mutex<OpenHistory>,
 }
 
-struct State {
+struct OpenHistory {
     file: BufWriter<File>,
     /// The first write error. The records after it may be missing in the file.
     failure: Option<std::io::Error>,
@@ -40,7 +40,7 @@ impl HistoryWriter {
     /// When the file cannot be created.
     pub fn create(path: &Path, run: Run) -> Result<Self> {
         let file = File::create(path).with_context(|| format!("cannot create {}", path.display()))?;
-        let state = State { file: BufWriter::new(file), failure: None, round: Vec::new() };
+        let state = OpenHistory { file: BufWriter::new(file), failure: None, round: Vec::new() };
         let history = Self { inner: Arc::new(Inner { origin: Instant::now(), state: Mutex::new(state) }) };
         history.write(Record::Run(run));
         Ok(history)

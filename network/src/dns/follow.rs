@@ -21,12 +21,12 @@ use crate::avoided::{Avoided, AvoidedReceiver};
 
 /// Builds the zone from changes, and publishes each version of it.
 struct Builder {
-    state: Mutex<State>,
+    state: Mutex<FollowedZone>,
     published: watch::Sender<Option<Arc<Zone>>>,
     clock: Arc<dyn Clock>,
 }
 
-struct State {
+struct FollowedZone {
     zone: Zone,
     /// Before the first lists are complete, the zone from the disk is better.
     is_complete: bool,
@@ -47,7 +47,7 @@ impl Builder {
         self.publish(&mut state);
     }
 
-    fn publish(&self, state: &mut State) {
+    fn publish(&self, state: &mut FollowedZone) {
         state.zone.serial = u32::try_from(self.clock.now().as_second()).unwrap_or_default();
         self.published.send_replace(Some(Arc::new(state.zone.clone())));
     }
@@ -60,7 +60,8 @@ pub async fn follow(
     clock: Arc<dyn Clock>,
     published: watch::Sender<Option<Arc<Zone>>>,
 ) {
-    let builder = Arc::new(Builder { state: Mutex::new(State { zone: Zone::default(), is_complete: false }), published, clock });
+    let builder =
+        Arc::new(Builder { state: Mutex::new(FollowedZone { zone: Zone::default(), is_complete: false }), published, clock });
     let namespaces = informers.get::<Namespace>();
     let services = informers.get::<Service>();
     let slices = informers.get::<EndpointSlice>();

@@ -73,11 +73,11 @@ pub enum Action {
 pub struct Claim {
     own: MacAddress,
     place: Place,
-    state: State,
+    state: ClaimRole,
 }
 
 #[derive(Debug)]
-enum State {
+enum ClaimRole {
     Watching(Watch),
     Holding(Hold),
 }
@@ -129,22 +129,22 @@ impl Conflict {
 impl Claim {
     /// `own` is the hardware address of this node's interface.
     pub fn new(own: MacAddress, place: Place) -> Self {
-        Self { own, place, state: State::Watching(Watch::default()) }
+        Self { own, place, state: ClaimRole::Watching(Watch::default()) }
     }
 
     /// The claim to an address that this node has already, from before a restart.
     pub fn resumed(own: MacAddress, place: Place, now: Duration) -> Self {
-        Self { own, place, state: State::Holding(Hold { probes_left: PROBES_AFTER_RESTART, ..Hold::new(now) }) }
+        Self { own, place, state: ClaimRole::Holding(Hold { probes_left: PROBES_AFTER_RESTART, ..Hold::new(now) }) }
     }
 
     /// Whether this node answers for the address.
     pub fn is_holding(&self) -> bool {
-        matches!(self.state, State::Holding(_))
+        matches!(self.state, ClaimRole::Holding(_))
     }
 
     pub fn set_place(&mut self, place: Place) {
         if self.place.rank != place.rank
-            && let State::Watching(watch) = &mut self.state
+            && let ClaimRole::Watching(watch) = &mut self.state
         {
             (watch.has_lost, watch.answered_since) = (false, None);
         }
@@ -154,7 +154,7 @@ impl Claim {
     /// To be called every [`TICK`], after all packets that have arrived.
     pub fn tick(&mut self, now: Duration) -> Vec<Action> {
         match &mut self.state {
-            State::Watching(watch) => {
+            ClaimRole::Watching(watch) => {
                 // One lost packet must not move the address, so the first in line is as patient with its equal as the second.
                 let watches_equal = watch.holder.is_some_and(|holder| self.place.equals.contains(&holder));
                 let rank = if watches_equal { 1 } else { self.place.rank };
@@ -164,10 +164,10 @@ impl Claim {
                 if watch.next_probe_is_due(*limit) && !preempts {
                     return watch.probes();
                 }
-                self.state = State::Holding(Hold { announcements: 1, was_vacant: self.place.is_returning, ..Hold::new(now) });
+                self.state = ClaimRole::Holding(Hold { announcements: 1, was_vacant: self.place.is_returning, ..Hold::new(now) });
                 vec![Action::Take, Action::Announce]
             }
-            State::Holding(hold) => {
+            ClaimRole::Holding(hold) => {
                 hold.was_vacant &= self.place.is_returning;
                 if self.place.is_away && !hold.was_vacant {
                     // It looks out for the node that the clients use, and no longer draws them away from it.
@@ -186,13 +186,13 @@ impl Claim {
     /// Another interface says that it has the address.
     pub fn hear(&mut self, from: MacAddress, now: Duration) -> Vec<Action> {
         match &mut self.state {
-            State::Watching(watch) => {
+            ClaimRole::Watching(watch) => {
                 let is_equal = self.place.equals.contains(&from);
                 watch.answered_since = if is_equal { None } else { watch.answered_since.or(Some(now)) };
                 (watch.holder, watch.is_pending, watch.unanswered) = (Some(from), false, 0);
                 Vec::new()
             }
-            State::Holding(hold) => {
+            ClaimRole::Holding(hold) => {
                 let contested = hold.contest(from, now);
                 let is_outranked = match self.place.rank {
                     0 => contested >= FIRST_YIELDS_AFTER && from < self.own,
@@ -201,7 +201,7 @@ impl Claim {
                 };
                 if is_outranked || (self.place.is_away && !hold.was_vacant) || hold.probes_left > 0 {
                     let watch = Watch { holder: Some(from), has_lost: is_outranked && self.place.rank == 0, ..Watch::default() };
-                    self.state = State::Watching(watch);
+                    self.state = ClaimRole::Watching(watch);
                     return vec![Action::GiveUp];
                 }
                 hold.defend(now)

@@ -30,7 +30,7 @@ const MAX_LAG: Duration = Duration::from_secs(60);
 const TO_BE_DELETED_TAINT: &str = "ToBeDeletedByClusterAutoscaler";
 
 #[derive(Debug, Default)]
-struct State {
+struct ProxyHealthState {
     /// When the rules were last set, as text.
     last_updated: Option<String>,
     failing_since: Option<Instant>,
@@ -39,7 +39,7 @@ struct State {
 }
 
 pub struct NodeHealth {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<ProxyHealthState>>,
     clock: Arc<dyn Clock>,
     servers: Vec<(SocketAddr, DropGuard)>,
     /// The ports that could not be opened. Each is logged once.
@@ -98,7 +98,7 @@ impl NodeHealth {
     }
 }
 
-impl State {
+impl ProxyHealthState {
     fn response(&self, path: &str, clock: &dyn Clock) -> Response {
         let is_healthy = self.last_updated.is_some() && self.failing_since.is_none_or(|since| since.elapsed() < MAX_LAG);
         let now = clock.now().to_string();

@@ -28,10 +28,10 @@ pub struct Sampler {
     clock: Arc<dyn Clock>,
     started_at: Timestamp,
     /// `None` with a simulated runtime.
-    state: Option<Arc<Mutex<State>>>,
+    state: Option<Arc<Mutex<SamplerState>>>,
 }
 
-struct State {
+struct SamplerState {
     machine: Machine,
     memory_capacity_bytes: u64,
     cgroups: Cgroups,
@@ -51,7 +51,7 @@ struct RunningContainer {
 
 impl Sampler {
     pub fn new(runtime: Arc<dyn Runtime>, clock: Arc<dyn Clock>, machine: Machine, memory_capacity_bytes: u64) -> Self {
-        let state = (runtime.kind() == RuntimeKind::Real).then(|| State {
+        let state = (runtime.kind() == RuntimeKind::Real).then(|| SamplerState {
             machine,
             memory_capacity_bytes,
             cgroups: Cgroups::of_machine(),
@@ -109,7 +109,7 @@ impl Sampler {
     }
 }
 
-impl State {
+impl SamplerState {
     fn read(&mut self, detail: Detail, time: Timestamp, agent_started_at: Timestamp) -> Sample {
         let now = Instant::now();
         let pods = self.read_pods(detail);

@@ -45,7 +45,7 @@ struct Claim {
     revision: Revision,
 }
 
-enum State {
+enum VirtualIpRole {
     /// Another master is named, and was last heard at this time.
     Watching {
         claim: Claim,
@@ -69,7 +69,7 @@ impl SharedAddressKeeper {
     }
 
     pub async fn run(&self, consensus: &Consensus, is_serving: impl Fn() -> bool) -> Infallible {
-        let mut state = State::Watching { claim: Claim::default(), heard_at: Instant::now() };
+        let mut state = VirtualIpRole::Watching { claim: Claim::default(), heard_at: Instant::now() };
         let mut last_failure = String::new();
         loop {
             let stepped = timeout(STORE_TIMEOUT, self.step(consensus, &mut state, is_serving())).await;
@@ -83,27 +83,29 @@ impl SharedAddressKeeper {
         }
     }
 
-    async fn step(&self, consensus: &Consensus, state: &mut State, is_serving: bool) -> Result<()> {
+    async fn step(&self, consensus: &Consensus, state: &mut VirtualIpRole, is_serving: bool) -> Result<()> {
         let own = consensus.member_id();
         let claim = read(consensus).await?;
         if claim.holder == Some(own) && is_serving {
             return self.hold(consensus, state).await;
         }
-        if matches!(state, State::Holding { .. }) {
+        if matches!(state, VirtualIpRole::Holding { .. }) {
             self.address.give_up().await?;
             info!("released the virtual IP");
         }
         if claim.holder == Some(own) {
-            *state = State::Watching { claim, heard_at: Instant::now() };
+            *state = VirtualIpRole::Watching { claim, heard_at: Instant::now() };
             return replace(consensus, claim, Operation::delete(KEY)).await;
         }
         // Followers probe too, so that a new leader knows at once whether the holder died with the old one.
         let answers = async |holder| matches!(timeout(PROBE_TIMEOUT, consensus.peer_status(holder)).await, Ok(Ok(_)));
         let heard_at = match (&*state, claim.holder) {
-            (State::Watching { claim: known, heard_at }, Some(holder)) if *known == claim && !answers(holder).await => *heard_at,
+            (VirtualIpRole::Watching { claim: known, heard_at }, Some(holder)) if *known == claim && !answers(holder).await => {
+                *heard_at
+            }
             _ => Instant::now(),
         };
-        *state = State::Watching { claim, heard_at };
+        *state = VirtualIpRole::Watching { claim, heard_at };
         let is_vacant = claim.holder.is_none() || heard_at.elapsed() >= SILENCE_LIMIT;
         if is_vacant && is_serving && consensus.leadership_now().leading().is_some() {
             replace(consensus, claim, Operation::put(KEY, own.to_string())).await?;
@@ -112,17 +114,17 @@ impl SharedAddressKeeper {
         Ok(())
     }
 
-    async fn hold(&self, consensus: &Consensus, state: &mut State) -> Result<()> {
+    async fn hold(&self, consensus: &Consensus, state: &mut VirtualIpRole) -> Result<()> {
         let renewals = match *state {
-            State::Holding { due, .. } if Instant::now() < due => return Ok(()),
-            State::Holding { renewals, .. } => renewals,
-            State::Watching { .. } => 0,
+            VirtualIpRole::Holding { due, .. } if Instant::now() < due => return Ok(()),
+            VirtualIpRole::Holding { renewals, .. } => renewals,
+            VirtualIpRole::Watching { .. } => 0,
         };
         consensus.read_barrier().await?;
         if read(consensus).await?.holder != Some(consensus.member_id()) {
             return Ok(());
         }
-        *state = State::Holding { renewals: renewals + 1, due: Instant::now() + RENEWAL_INTERVAL };
+        *state = VirtualIpRole::Holding { renewals: renewals + 1, due: Instant::now() + RENEWAL_INTERVAL };
         self.address.hold().await?;
         if renewals < FIRST_ANNOUNCEMENTS || renewals.is_multiple_of(RENEWALS_PER_LATER_ANNOUNCEMENT) {
             self.address.announce()?;

@@ -26,7 +26,7 @@ const TICK: Duration = Duration::from_millis(200);
 const FOLDER: &str = ".";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
+enum ProxyPhase {
     /// It takes connections, and an older proxy may still do so too.
     TakingOver,
     Current,
@@ -74,7 +74,7 @@ async fn follow_commands(server: &mut Server, folder: &Path, id: &str) {
     tokio::spawn(read_commands(sender));
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut state = State::TakingOver;
+    let mut state = ProxyPhase::TakingOver;
     loop {
         tokio::select! {
             Some(command) = commands.recv() => answer(server, command).await,
@@ -110,19 +110,19 @@ async fn read_commands(commands: mpsc::Sender<Command>) {
 }
 
 /// `None` when the process is to end.
-fn next_state(state: State, server: &mut Server, file: &Path, id: &str) -> Option<State> {
+fn next_state(state: ProxyPhase, server: &mut Server, file: &Path, id: &str) -> Option<ProxyPhase> {
     match (state, fs::read(file)) {
-        (State::TakingOver, _) => match write_unsynced(file, id.as_bytes()) {
-            Ok(()) => Some(State::Current),
+        (ProxyPhase::TakingOver, _) => match write_unsynced(file, id.as_bytes()) {
+            Ok(()) => Some(ProxyPhase::Current),
             Err(error) => (error.kind() != io::ErrorKind::NotFound).then_some(state),
         },
         (_, Err(error)) if error.kind() == io::ErrorKind::NotFound => None,
-        (State::Current, Ok(current)) if current != id.as_bytes() => {
+        (ProxyPhase::Current, Ok(current)) if current != id.as_bytes() => {
             tracing::info!("this gateway proxy has stopped accepting connections and is draining the open ones");
             server.drain();
-            Some(State::Draining)
+            Some(ProxyPhase::Draining)
         }
-        (State::Current, _) => Some(state),
-        (State::Draining, _) => server.has_connections().then_some(state),
+        (ProxyPhase::Current, _) => Some(state),
+        (ProxyPhase::Draining, _) => server.has_connections().then_some(state),
     }
 }

@@ -37,7 +37,7 @@ enum FailureKind {
 }
 
 #[derive(Default)]
-struct State {
+struct FakeApiState {
     store: ObjectStore,
     failures: Vec<PlannedFailure>,
     /// Method and path of every write.
@@ -52,7 +52,7 @@ struct State {
 /// Cheap to clone.
 #[derive(Clone, Default)]
 pub struct FakeApi {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<FakeApiState>>,
     changed: Arc<Notify>,
     write_permits: Option<Arc<Semaphore>>,
 }

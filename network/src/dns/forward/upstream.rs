@@ -18,11 +18,11 @@ const PENALTY: Duration = Duration::from_secs(10);
 
 pub struct Server {
     pub address: SocketAddr,
-    state: Mutex<State>,
+    state: Mutex<UpstreamHealth>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum UpstreamHealth {
     /// It has not been asked yet.
     New,
     Working {
@@ -44,7 +44,7 @@ pub struct Upstream {
 
 impl Upstream {
     pub fn new(addresses: impl IntoIterator<Item = SocketAddr>) -> Upstream {
-        let server = |address| Server { address, state: Mutex::new(State::New) };
+        let server = |address| Server { address, state: Mutex::new(UpstreamHealth::New) };
         Upstream { servers: addresses.into_iter().map(server).collect(), cache: Mutex::default() }
     }
 
@@ -54,9 +54,9 @@ impl Upstream {
         let mut failing = Vec::new();
         for server in &self.servers {
             match *server.state.lock() {
-                State::Looping => {}
-                State::Failing { until } if until > now => failing.push(server),
-                State::New | State::Working { .. } | State::Failing { .. } => working.push(server),
+                UpstreamHealth::Looping => {}
+                UpstreamHealth::Failing { until } if until > now => failing.push(server),
+                UpstreamHealth::New | UpstreamHealth::Working { .. } | UpstreamHealth::Failing { .. } => working.push(server),
             }
         }
         working.append(&mut failing);
@@ -99,35 +99,35 @@ impl Upstream {
 
 impl Server {
     fn has_responded(&self) {
-        *self.state.lock() = State::Working { last_response: Instant::now() };
+        *self.state.lock() = UpstreamHealth::Working { last_response: Instant::now() };
     }
 
     /// There is no response to a question that was sent at `asked`.
     fn has_failed(&self, asked: Instant, error: &dyn std::fmt::Display) {
         let mut state = self.state.lock();
         match *state {
-            State::Looping => return,
+            UpstreamHealth::Looping => return,
             // It works. Perhaps the servers for this one name do not.
-            State::Working { last_response } if last_response > asked => return,
-            State::New | State::Working { .. } => {
+            UpstreamHealth::Working { last_response } if last_response > asked => return,
+            UpstreamHealth::New | UpstreamHealth::Working { .. } => {
                 tracing::warn!(server = %self.address, %error, "an upstream DNS server is not responding; trying others first");
             }
-            State::Failing { .. } => {}
+            UpstreamHealth::Failing { .. } => {}
         }
-        *state = State::Failing { until: Instant::now() + PENALTY };
+        *state = UpstreamHealth::Failing { until: Instant::now() + PENALTY };
     }
 
     pub fn is_working(&self) -> bool {
-        matches!(*self.state.lock(), State::Working { .. })
+        matches!(*self.state.lock(), UpstreamHealth::Working { .. })
     }
 
     /// A server that asks this one in turn is no longer asked. Returns whether that is new.
     pub fn set_looping(&self, is_looping: bool) -> bool {
         let mut state = self.state.lock();
-        let is_new = (*state == State::Looping) != is_looping;
+        let is_new = (*state == UpstreamHealth::Looping) != is_looping;
         match (is_looping, *state) {
-            (true, _) => *state = State::Looping,
-            (false, State::Looping) => *state = State::New,
+            (true, _) => *state = UpstreamHealth::Looping,
+            (false, UpstreamHealth::Looping) => *state = UpstreamHealth::New,
             (false, _) => {}
         }
         is_new

@@ -15,10 +15,10 @@ pub enum Interruption {
 }
 
 #[derive(Default)]
-pub struct Attempts(Mutex<State>);
+pub struct Attempts(Mutex<AdmissionResults>);
 
 #[derive(Default)]
-struct State {
+struct AdmissionResults {
     may_call: bool,
     has_called: bool,
     interruption: Option<Interruption>,
@@ -31,7 +31,7 @@ struct State {
     refusal: Option<Status>,
 }
 
-impl State {
+impl AdmissionResults {
     fn forget_results(&mut self) {
         self.mutated = None;
         self.validated = None;

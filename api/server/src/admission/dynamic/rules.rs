@@ -47,7 +47,7 @@ pub struct Candidates {
 }
 
 #[derive(Default)]
-struct State {
+struct CompiledRules {
     version: u64,
     mutating: Compiled,
     validating: Compiled,
@@ -57,7 +57,7 @@ struct State {
 
 pub struct Configurations {
     switches: PluginSwitches,
-    state: RwLock<State>,
+    state: RwLock<CompiledRules>,
 }
 
 impl Configurations {
@@ -97,7 +97,7 @@ impl Configurations {
             }
         }
         let mut state = self.state.write();
-        *state = State { version: state.version + 1, mutating, validating, candidates: HashMap::new() };
+        *state = CompiledRules { version: state.version + 1, mutating, validating, candidates: HashMap::new() };
     }
 }
 

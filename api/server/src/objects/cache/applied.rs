@@ -10,10 +10,10 @@ use trireme_storage::model::Revision;
 type Ticket = (Revision, u64);
 
 #[derive(Default)]
-pub struct Applied(Mutex<State>);
+pub struct Applied(Mutex<RevisionWaiters>);
 
 #[derive(Default)]
-struct State {
+struct RevisionWaiters {
     revision: Revision,
     waiting: BTreeMap<Ticket, oneshot::Sender<()>>,
     tickets: u64,

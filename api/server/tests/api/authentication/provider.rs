@@ -53,21 +53,21 @@ impl Key {
     }
 }
 
-pub struct State {
+pub struct ProviderState {
     /// `None` during an outage.
     pub keys: Option<Value>,
     pub requests: usize,
 }
 
 pub struct Provider {
-    pub state: Arc<Mutex<State>>,
+    pub state: Arc<Mutex<ProviderState>>,
     /// The field `issuer` of a configuration.
     pub issuer: Value,
 }
 
 impl Provider {
     pub async fn start(keys: Value) -> Self {
-        let (authority, state) = (Authority::new(), Arc::new(Mutex::new(State { keys: Some(keys), requests: 0 })));
+        let (authority, state) = (Authority::new(), Arc::new(Mutex::new(ProviderState { keys: Some(keys), requests: 0 })));
         let shared = state.clone();
         let address = serve(Some(authority.server_config()), move |request| {
             let (mut state, own) = (shared.lock(), format!("https://{}", request.headers()["host"].to_str().unwrap()));

@@ -43,11 +43,11 @@ pub struct Provider {
     discovery_url: Uri,
     tls: TlsConnector,
     waiting: Semaphore,
-    state: Mutex<State>,
+    state: Mutex<FetchedKeys>,
 }
 
 #[derive(Default)]
-struct State {
+struct FetchedKeys {
     keys: Keys,
     fetched_at: Timestamp,
     tried_at: Timestamp,

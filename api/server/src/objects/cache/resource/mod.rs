@@ -34,14 +34,14 @@ pub struct ResourceCache {
     next_id: AtomicU64,
     /// How many slow watchers were disconnected since the start.
     terminated: AtomicU64,
-    state: Mutex<State>,
+    state: Mutex<CacheContents>,
     /// Locked while an older snapshot is read from the store.
     pub(super) loading_snapshot: tokio::sync::Mutex<()>,
     /// Notified when the cache is no longer stale, or is retired.
     refresh_ended: Notify,
 }
 
-struct State {
+struct CacheContents {
     objects: ObjectMap,
     /// The revision of the newest change in `objects`.
     revision: Revision,
@@ -67,7 +67,7 @@ struct State {
     changed_while_stale: Option<HashSet<Arc<str>>>,
 }
 
-impl State {
+impl CacheContents {
     fn replace(&mut self, objects: ObjectMap, revision: Revision) {
         self.by_node = PathsByNode::of(&objects);
         self.objects = objects;
@@ -124,7 +124,7 @@ impl ResourceCache {
             ring_capacity,
             next_id: AtomicU64::new(0),
             terminated: AtomicU64::new(0),
-            state: Mutex::new(State {
+            state: Mutex::new(CacheContents {
                 objects: ObjectMap::new(),
                 revision: Revision::default(),
                 ring: VecDeque::new(),

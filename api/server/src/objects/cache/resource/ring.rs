@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 use trireme_storage::model::Revision;
 
-use super::{CacheEvent, NodeChanges, ResourceCache, State};
+use super::{CacheContents, CacheEvent, NodeChanges, ResourceCache};
 
 /// Roughly how much memory the recent events of one resource may need.
 pub const RING_LIMIT_BYTES: usize = 64 * 1024 * 1024;
@@ -21,7 +21,7 @@ const MIN_KEPT_EVENTS: usize = 100;
 /// enough for all clients that use them. A client with an older resourceVersion gets 410 and lists again.
 const LOADED_REVISIONS_LIMIT: u64 = 100_000;
 
-impl State {
+impl CacheContents {
     fn has_loaded_events(&self) -> bool {
         self.loaded_at.is_some_and(|at| at.elapsed() < LOADED_EVENTS_LIFETIME)
     }

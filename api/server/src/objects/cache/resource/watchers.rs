@@ -9,13 +9,13 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use trireme_storage::model::Revision;
 
-use super::{Bucket, CacheEvent, Filter, ResourceCache, Snapshot, State, SubscribeError};
+use super::{Bucket, CacheContents, CacheEvent, Filter, ResourceCache, Snapshot, SubscribeError};
 use crate::objects::cache::{
     Delivery, Subscription,
     watcher::{Position, TooSlow, Watcher, WatcherEnd},
 };
 
-impl State {
+impl CacheContents {
     /// The revisions in which a watch that resumes may have missed events. A whole zone of nodes may resume at once, and their watches
     /// must not each search the ring.
     fn missed(&self, bucket: &Bucket, after: Revision) -> Result<Option<RangeInclusive<Revision>>, SubscribeError> {
@@ -68,7 +68,12 @@ impl ResourceCache {
         (snapshot, self.register(&mut state, filter, None))
     }
 
-    fn register(self: &Arc<Self>, state: &mut State, filter: Filter, unread: Option<RangeInclusive<Revision>>) -> Subscription {
+    fn register(
+        self: &Arc<Self>,
+        state: &mut CacheContents,
+        filter: Filter,
+        unread: Option<RangeInclusive<Revision>>,
+    ) -> Subscription {
         let watcher = Arc::new(Watcher {
             id: self.next_id.fetch_add(1, Ordering::Relaxed),
             bucket: self.bucket(&filter),
