@@ -19,8 +19,8 @@ use crate::{
     object_stream::{ObjectKey, Update},
 };
 
-/// How many existing objects a new handler gets before other tasks have their turn.
-const OBJECTS_PER_TURN: usize = 256;
+/// How many existing objects a new handler gets before other tasks may run.
+const OBJECTS_PER_BATCH: usize = 256;
 
 /// A kind that an [`Informer`] can cache. All kinds of `k8s-openapi` implement it.
 pub trait Watched: Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug + Send + Sync + 'static {}
@@ -119,8 +119,8 @@ impl<K: Resource> Handler<K> {
         let Some(from) = self.unseen_from.take() else { return };
         let unseen = (Bound::Included(from), Bound::Unbounded);
         let mut objects: Vec<Arc<K>> =
-            cache.read().objects.range(unseen).take(OBJECTS_PER_TURN + 1).map(|(_, object)| object.clone()).collect();
-        if objects.len() > OBJECTS_PER_TURN {
+            cache.read().objects.range(unseen).take(OBJECTS_PER_BATCH + 1).map(|(_, object)| object.clone()).collect();
+        if objects.len() > OBJECTS_PER_BATCH {
             self.unseen_from = objects.pop().map(|next| ObjectKey::of(&*next));
         }
         for object in objects {
@@ -361,10 +361,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_late_handler_gets_a_large_cache_in_turns_and_misses_no_change() {
+    async fn a_late_handler_gets_a_large_cache_in_batches_and_misses_no_change() {
         let informer = Informer::<Pod>::new();
         let put = |number: usize, version| informer.apply(Update::Present(pod(&format!("{number:04}"), "u", version, None)));
-        for number in 0..4 * OBJECTS_PER_TURN {
+        for number in 0..4 * OBJECTS_PER_BATCH {
             put(number, 1);
         }
         informer.apply(Update::Listed);
@@ -379,11 +379,11 @@ mod tests {
                 Change::Deleted(old) => assert_eq!(copy.remove(&key).as_ref(), Some(old)),
             }
         });
-        assert_eq!(seen.lock().len(), OBJECTS_PER_TURN);
+        assert_eq!(seen.lock().len(), OBJECTS_PER_BATCH);
 
         let change_on_both_sides = async {
-            for turn in 1..=3 {
-                let border = turn * OBJECTS_PER_TURN;
+            for batch in 1..=3 {
+                let border = batch * OBJECTS_PER_BATCH;
                 for number in border - 2..border + 2 {
                     put(number, 2);
                 }
@@ -392,7 +392,7 @@ mod tests {
                         informer.list().iter().map(|pod| ObjectKey::of(&**pod)).find(|key| key.name == format!("{number:04}"));
                     informer.apply(Update::Gone { key: key.unwrap(), uid: "u".into(), last_state: None });
                 }
-                put(5000 + turn, 1);
+                put(5000 + batch, 1);
                 tokio::task::yield_now().await;
             }
         };

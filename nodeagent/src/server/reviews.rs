@@ -20,7 +20,7 @@ const ANSWER_LIFETIME: SignedDuration = SignedDuration::from_secs(30);
 const CACHED_ANSWERS_LIMIT: usize = 256;
 /// Everybody can make the agent ask for a review. That must not delay its heartbeats.
 const CONCURRENT_REVIEWS: usize = 2;
-/// Includes the wait for a turn.
+/// Includes the wait for a permit.
 const REVIEW_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, thiserror::Error)]
@@ -34,7 +34,7 @@ pub(super) enum ReviewError {
 pub(super) struct Reviews {
     client: Client,
     node: String,
-    turns: Semaphore,
+    permits: Semaphore,
     owners: Answers<UserInfo>,
     /// Separate from `owners`, so that invented tokens cannot displace valid ones.
     invalid_tokens: Answers<()>,
@@ -43,11 +43,11 @@ pub(super) struct Reviews {
 
 impl Reviews {
     pub fn new(client: Client, node: String) -> Self {
-        let turns = Semaphore::new(CONCURRENT_REVIEWS);
+        let permits = Semaphore::new(CONCURRENT_REVIEWS);
         Self {
             client,
             node,
-            turns,
+            permits,
             owners: Answers::default(),
             invalid_tokens: Answers::default(),
             decisions: Answers::default(),
@@ -96,7 +96,7 @@ impl Reviews {
         Review: Resource<DynamicType = ()> + Clone + Debug + Serialize + DeserializeOwned,
     {
         let answer = async {
-            let _turn = self.turns.acquire().await;
+            let _permit = self.permits.acquire().await;
             Api::all(self.client.clone()).create(&PostParams::default(), &review).await.map_err(Box::new)
         };
         Ok(tokio::time::timeout(REVIEW_TIMEOUT, answer).await??)

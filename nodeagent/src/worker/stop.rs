@@ -72,9 +72,9 @@ pub async fn stop_all(agent: &AgentContext, pod: &Pod, observed: &ObservedPod, g
     let mut stops = Vec::new();
     for (container, stopped) in &running {
         let earlier = running.iter().filter(|(other, _)| waits_for(container, other));
-        let turn = join_all(earlier.map(|(_, stopped)| stopped.cancelled()));
+        let earlier_stopped = join_all(earlier.map(|(_, stopped)| stopped.cancelled()));
         stops.push(async move {
-            log_failure(container, stopper.stop_in_turn(&container.name, &container.id, grace, None, turn).await);
+            log_failure(container, stopper.stop_after(&container.name, &container.id, grace, None, earlier_stopped).await);
             stopped.cancel();
         });
     }
@@ -87,17 +87,17 @@ impl Stopper<'_> {
     /// # Errors
     /// If the runtime fails.
     pub async fn stop(&self, name: &str, id: &str, grace: Duration, message: Option<String>) -> Result<(), RuntimeError> {
-        self.stop_in_turn(name, id, grace, message, std::future::ready(())).await
+        self.stop_after(name, id, grace, message, std::future::ready(())).await
     }
 
-    /// After the hook, waits for `turn` as long as the grace period allows.
-    async fn stop_in_turn(
+    /// After the hook, waits for `earlier_stopped` as long as the grace period allows.
+    async fn stop_after(
         &self,
         name: &str,
         id: &str,
         grace: Duration,
         message: Option<String>,
-        turn: impl Future,
+        earlier_stopped: impl Future,
     ) -> Result<(), RuntimeError> {
         let started = Instant::now();
         let Self { agent, pod, attempts, .. } = *self;
@@ -106,7 +106,7 @@ impl Stopper<'_> {
             agent.recorder.container(pod, name, EventKind::Normal, "Killing", text);
             self.run_hook(name, id, grace).await;
         }
-        if timeout(grace.saturating_sub(started.elapsed()), turn).await.is_err() {
+        if timeout(grace.saturating_sub(started.elapsed()), earlier_stopped).await.is_err() {
             tracing::debug!(container = name, "other containers exceeded the grace period; stopping the sidecar");
         }
         let left = grace.saturating_sub(started.elapsed()).max(MIN_GRACE_PERIOD.min(grace));

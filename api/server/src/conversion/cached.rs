@@ -57,7 +57,7 @@ impl Converter<'_> {
                 work_pool::let_others_start();
             }
             // Without a limit, the callers of a hanging webhook would time out one after the other.
-            let _turn = tokio::time::timeout(TIMEOUT, conversion.turn.lock()).await;
+            let _guard = tokio::time::timeout(TIMEOUT, conversion.running.lock()).await;
             if conversion.result.get().is_none() {
                 // The object after one event is also the one before the next.
                 let mut seen = HashSet::new();

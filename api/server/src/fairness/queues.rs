@@ -42,8 +42,8 @@ struct LevelQueues {
     waiting: u64,
     /// Those with a running or a waiting request.
     flows: HashMap<u64, FlowQueue>,
-    /// The flows that wait only for the level, in the order of their turns: by their seats, then by their oldest ticket.
-    turns: BTreeSet<(u64, u64, u64)>,
+    /// The flows that wait only for the level, in the order in which they are served: by their seats, then by their oldest ticket.
+    dispatch_order: BTreeSet<(u64, u64, u64)>,
     large_bodies: Arc<Semaphore>,
 }
 
@@ -77,7 +77,7 @@ impl Queues {
         let queues = self.of(&claim.level);
         let (flow_seats, flow_waiting) =
             queues.flows.get(&claim.flow).map_or((0, 0), |flow| (flow.seats, flow.waiters.len() as u64));
-        if has_room && queues.turns.is_empty() && flow_waiting == 0 && flow_seats + claim.seats <= claim.flow_seats {
+        if has_room && queues.dispatch_order.is_empty() && flow_waiting == 0 && flow_seats + claim.seats <= claim.flow_seats {
             queues.change(claim.flow, |flow| flow.seats += claim.seats);
             return Entry::Seated;
         }
@@ -131,7 +131,7 @@ impl Queues {
             seats: 0,
             waiting: 0,
             flows: HashMap::new(),
-            turns: BTreeSet::new(),
+            dispatch_order: BTreeSet::new(),
             large_bodies: Arc::new(Semaphore::new(LARGE_BODIES_PER_LEVEL)),
         })
     }
@@ -153,7 +153,7 @@ impl Queues {
     fn dispatch(&mut self) {
         loop {
             let first_of_each = self.levels.values().filter_map(|queues| {
-                let (_, ticket, flow) = *queues.turns.first()?;
+                let (_, ticket, flow) = *queues.dispatch_order.first()?;
                 let seats = queues.flows.get(&flow)?.waiters.front()?.seats;
                 self.has_room(&queues.level.name, seats).then_some((ticket, flow, &queues.level))
             });
@@ -171,17 +171,17 @@ impl Queues {
 }
 
 impl LevelQueues {
-    /// Keeps the sums and the turns right.
+    /// Keeps the sums and the dispatch order right.
     fn change(&mut self, id: u64, change: impl FnOnce(&mut FlowQueue)) {
         let flow = self.flows.entry(id).or_default();
-        if let Some(turn) = flow.turn(id) {
-            self.turns.remove(&turn);
+        if let Some(rank) = flow.rank(id) {
+            self.dispatch_order.remove(&rank);
         }
         let (seats, waiting) = (flow.seats, flow.waiters.len() as u64);
         change(flow);
         self.seats = self.seats + flow.seats - seats;
         self.waiting = self.waiting + flow.waiters.len() as u64 - waiting;
-        self.turns.extend(flow.turn(id));
+        self.dispatch_order.extend(flow.rank(id));
         if flow.seats == 0 && flow.waiters.is_empty() {
             self.flows.remove(&id);
         }
@@ -189,7 +189,7 @@ impl LevelQueues {
 }
 
 impl FlowQueue {
-    fn turn(&self, id: u64) -> Option<(u64, u64, u64)> {
+    fn rank(&self, id: u64) -> Option<(u64, u64, u64)> {
         let first = self.waiters.front().filter(|first| self.seats + first.seats <= first.flow_seats)?;
         Some((self.seats, first.ticket, id))
     }
@@ -298,6 +298,6 @@ mod tests {
             queues.leave(claim, ticket);
         }
         let left = &queues.levels["a"];
-        assert_eq!((left.seats, left.waiting, left.flows.len(), left.turns.len()), (0, 0, 0, 0));
+        assert_eq!((left.seats, left.waiting, left.flows.len(), left.dispatch_order.len()), (0, 0, 0, 0));
     }
 }

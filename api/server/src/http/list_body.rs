@@ -84,7 +84,7 @@ impl ListBody {
             let mut list = unsent.take().ok_or_else(|| BodyError::new("the client has stopped reading the list"))?;
             let is_copied = list.options.accepted.form == Form::Full && list.compression.is_none();
             let (piece, list) = if is_copied {
-                pool.take_turn().await;
+                pool.throttle_bulk_step().await;
                 (list.next_piece(), list)
             } else {
                 pool.run(list.options.class, move || (list.next_piece(), list)).await

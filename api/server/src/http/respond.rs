@@ -53,7 +53,7 @@ pub async fn respond(
         }
         Answer::List(list) => {
             if list.objects.len() > LONG_LIST_OBJECTS {
-                work_pool.take_turn().await;
+                work_pool.throttle_bulk_step().await;
             }
             let items = items(work_pool, &list, options).await?;
             Ok(respond_list(work_pool, list, items, options).await)
@@ -68,7 +68,7 @@ pub async fn respond(
     }
 }
 
-/// The objects of a list in a format. Missing forms are made on the work pool, a part at a time, so that others get their turn.
+/// The objects of a list in a format. Missing forms are made on the work pool, a part at a time, so that other work can run.
 async fn items(work_pool: &Arc<WorkPool>, list: &ListAnswer, options: ResponseOptions) -> Result<Vec<Bytes>, Status> {
     let format = options.accepted.format();
     let mut items = Vec::with_capacity(list.objects.len());

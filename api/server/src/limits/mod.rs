@@ -5,7 +5,7 @@ pub mod lane;
 pub mod sending;
 mod state;
 pub mod stream_limit;
-mod turns;
+mod throttle;
 pub mod unsent;
 pub mod work_pool;
 

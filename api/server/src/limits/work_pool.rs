@@ -15,7 +15,7 @@ use tokio::{
     time::Instant,
 };
 
-use super::{caller_class::CallerClass, turns::Turns};
+use super::{caller_class::CallerClass, throttle::Throttle};
 
 /// It takes about a millisecond to parse, merge or compress JSON of this size. Larger work counts as heavy.
 pub const HEAVY_BYTES: usize = 64 * 1024;
@@ -51,7 +51,7 @@ pub struct WorkPool {
     threads: Permits,
     /// A future needs one to start. It keeps it unless its work is light, so that only few large objects are in memory at a time.
     starts: Permits,
-    turns: Turns,
+    throttle: Throttle,
 }
 
 impl Default for WorkPool {
@@ -61,7 +61,7 @@ impl Default for WorkPool {
         Self {
             threads: CallerClass::ALL.map(threads).into(),
             starts: CallerClass::ALL.map(threads).into(),
-            turns: Turns::default(),
+            throttle: Throttle::default(),
         }
     }
 }
@@ -69,8 +69,8 @@ impl Default for WorkPool {
 impl WorkPool {
     /// Waits until a large answer may take its next step on the async runtime. Otherwise each step of a small request would wait
     /// for one step of every running list.
-    pub async fn take_turn(&self) {
-        self.turns.take().await;
+    pub async fn throttle_bulk_step(&self) {
+        self.throttle.wait().await;
     }
 
     /// Runs work on a thread of the class. A future in [`Self::run_future`] uses the thread that it has, because waiting for a

@@ -184,7 +184,7 @@ impl Session {
                 piece => return piece,
             }
             if self.initial.is_some() {
-                self.server.limits.work_pool().take_turn().await;
+                self.server.limits.work_pool().throttle_bulk_step().await;
                 self.add_initial();
                 continue;
             }

@@ -1,6 +1,7 @@
 //! Every write of an object: read it, plan the change, and write it if nobody else has changed it in the meantime.
 
 mod dynamic_admission;
+mod locks;
 pub mod loop_rights;
 mod node_scope;
 pub mod own_writes;
@@ -8,10 +9,9 @@ pub mod ownership;
 pub mod phases;
 mod plan;
 mod queues;
-mod quota_turn;
+mod quota_lock;
 pub mod revisions;
 mod size_limit;
-mod turns;
 mod writer;
 
 use async_trait::async_trait;
@@ -23,7 +23,7 @@ use trireme_storage::{
     planted_bug,
 };
 
-use self::turns::Turns;
+use self::locks::WriteLocks;
 pub use self::{
     plan::{Change, Plan, WriteKind},
     writer::Writer,
@@ -186,19 +186,19 @@ impl<'a> Write<'a> {
         let objects = self.objects();
         let key = target.key();
         let is_dry_run = self.persistence == Persistence::DryRun;
-        // A webhook can be slow. Such a write plans as rarely as possible, and holds no turn that others could wait for.
+        // A webhook can be slow. Such a write plans as rarely as possible, and holds no lock that others could wait for.
         let has_converter = self.converter().is_some();
-        let mut turns = if has_converter { Turns::never() } else { Turns::default() };
+        let mut locks = if has_converter { WriteLocks::never() } else { WriteLocks::default() };
         let mut basis = if is_dry_run || has_converter { self.newest().await? } else { self.local().await? };
         loop {
             let seen = basis.current.as_ref().map_or(Revision::default(), |current| current.revision);
             // The review of a POST has no stored object that could be out of date.
             let is_post = self.name_in_path.is_empty() && basis.current.is_none() && self.api_request.is_some();
-            attempts.begin(seen, (basis.is_newest || is_post) && !turns.is_holding());
+            attempts.begin(seen, (basis.is_newest || is_post) && !locks.is_holding());
             let planned = self.plan(basis.current.as_ref(), modification).await;
             match planned.is_err().then(|| attempts.take_interruption()).flatten() {
                 Some(Interruption::WantsCall) => {
-                    turns.give_up_if_holding();
+                    locks.release_for_webhook();
                     basis = self.newest().await?;
                     continue;
                 }
@@ -218,7 +218,7 @@ impl<'a> Write<'a> {
             if planned.is_unchanged || is_dry_run {
                 return planned.into_outcome(&target.resource, seen);
             }
-            if turns.waited_for_quota(writer, target, &planned.extras).await {
+            if locks.waited_for_quota(writer, target, &planned.extras).await {
                 basis.current = writer.read_local(target).await?;
                 continue;
             }
@@ -234,11 +234,11 @@ impl<'a> Write<'a> {
             };
             let result = writing.await.map_err(|error| status_of(&error))?;
             if result.succeeded {
-                turns.end().await;
+                locks.release().await;
                 return planned.into_outcome(&target.resource, result.revision);
             }
             basis = self.after_conflict(result).await?;
-            if turns.waited_after_conflict(writer, &key).await {
+            if locks.waited_after_conflict(writer, &key).await {
                 basis = self.local().await?;
             }
         }

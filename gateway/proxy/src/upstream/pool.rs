@@ -54,7 +54,7 @@ pub struct Pool {
     name: Option<Box<ExternalName>>,
     /// The preferred ones, then the others.
     endpoints: RwLock<[Vec<Arc<Endpoint>>; 2]>,
-    turn: AtomicUsize,
+    cursor: AtomicUsize,
 }
 
 struct ExternalName {
@@ -67,21 +67,21 @@ impl Pool {
     /// One that has failed a moment ago comes last.
     pub fn choose(&self, choice: Choice, tried: &[SocketAddr]) -> Option<Arc<Endpoint>> {
         let groups = self.endpoints.read();
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
+        let cursor = self.cursor.fetch_add(1, Ordering::Relaxed);
         let is_untried = |endpoint: &&Arc<Endpoint>| !tried.contains(&endpoint.address);
         if let Choice::Hash { key, subset } = choice {
             // Rendezvous hashing over all zones: all nodes agree, and a new endpoint takes only its own share of the keys.
             let mut ranked: Vec<&Arc<Endpoint>> = groups.iter().flatten().filter(is_untried).collect();
             ranked.sort_by_cached_key(|it| (it.is_paused(), Reverse(xxh3_64_with_seed(&it.id.to_le_bytes(), key))));
-            return ranked.get(turn % subset.min(ranked.len()).max(1)).copied().cloned();
+            return ranked.get(cursor % subset.min(ranked.len()).max(1)).copied().cloned();
         }
-        let in_turn = |group| rotated(group, turn).filter(is_untried);
-        let healthy = |group| in_turn(group).filter(|endpoint| !endpoint.is_paused());
+        let round_robin = |group| rotated(group, cursor).filter(is_untried);
+        let healthy = |group| round_robin(group).filter(|endpoint| !endpoint.is_paused());
         let best = groups.iter().map(Vec::as_slice).find_map(|group| match choice {
             Choice::LeastLatency => healthy(group).take(2).min_by(|a, b| a.latency_seconds().total_cmp(&b.latency_seconds())),
             _ => healthy(group).next(),
         });
-        best.or_else(|| groups.iter().map(Vec::as_slice).flat_map(in_turn).next()).cloned()
+        best.or_else(|| groups.iter().map(Vec::as_slice).flat_map(round_robin).next()).cloned()
     }
 
     pub fn is_external(&self) -> bool {
@@ -149,9 +149,9 @@ impl Pool {
     }
 }
 
-/// All endpoints of the group, starting at a position that each turn moves on.
-fn rotated(group: &[Arc<Endpoint>], turn: usize) -> impl Iterator<Item = &Arc<Endpoint>> {
-    (0..group.len()).map(move |step| &group[turn.wrapping_add(step) % group.len()])
+/// All endpoints of the group, starting at a position that moves on with each request.
+fn rotated(group: &[Arc<Endpoint>], cursor: usize) -> impl Iterator<Item = &Arc<Endpoint>> {
+    (0..group.len()).map(move |step| &group[cursor.wrapping_add(step) % group.len()])
 }
 
 /// All pools. Each lives as long as a rule uses it.
@@ -187,7 +187,7 @@ impl Pools {
             name: external
                 .map(|it| Box::new(ExternalName { host: it.host.clone(), port: it.port, next_lookup: Instant::now().into() })),
             endpoints: RwLock::default(),
-            turn: AtomicUsize::new(0),
+            cursor: AtomicUsize::new(0),
         });
         if let Some(backends) = self.backends.get(&upstream.service).filter(|_| external.is_none()) {
             pool.set(backends);

@@ -20,7 +20,7 @@ const STALE_POLICY_LIMIT: Duration = Duration::from_secs(10);
 /// How long a request waits for that confirmation. This is enough for an election.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The admin of a namespace can bind any number of large roles. Other requests run after this many comparisons.
-const COMPARISONS_PER_TURN: usize = 20_000;
+const COMPARISONS_BETWEEN_YIELDS: usize = 20_000;
 
 /// The default role that lets everyone read [`PUBLIC_URLS`], and its binding.
 const PUBLIC_ROLE: &str = "system:public-info-viewer";
@@ -98,7 +98,7 @@ impl Access {
                     return Decision::Allow(Reason::Rbac(grant));
                 }
                 comparisons += rule.comparisons();
-                if comparisons > COMPARISONS_PER_TURN {
+                if comparisons > COMPARISONS_BETWEEN_YIELDS {
                     comparisons = 0;
                     tokio::task::yield_now().await;
                 }

@@ -8,7 +8,7 @@ use trireme_storage::model::Revision;
 /// Why a plan has failed although the write can go on.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Interruption {
-    /// A webhook must be called. The next plan needs the newest object, and no turn.
+    /// A webhook must be called. The next plan needs the newest object, and must hold no lock.
     WantsCall,
     /// A mutation has given the new object this name.
     Renamed(String),

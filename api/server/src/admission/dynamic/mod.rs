@@ -3,7 +3,7 @@
 //!
 //! - **Invariant**: a client's write is stored only if it has passed every webhook and policy that was acknowledged before it.
 //! - **Invariant**: no webhook or policy sees the objects that configure them, so a broken one can always be deleted.
-//! - **Invariant**: a write holds no turn and no thread while it waits for a webhook.
+//! - **Invariant**: a write holds no lock and no thread while it waits for a webhook.
 
 mod attempts;
 mod conditions;

@@ -55,7 +55,7 @@ enum OtherForm {
 #[derive(Debug, Default)]
 pub struct Conversion {
     /// Held while the webhook is called, so that many watchers of one change cause one call.
-    pub turn: tokio::sync::Mutex<()>,
+    pub running: tokio::sync::Mutex<()>,
     pub result: OnceLock<Arc<CachedObject>>,
 }
 

@@ -83,19 +83,19 @@ mod tests {
             cache.apply(Revision(revision), vec![(path, Some(object))]);
         }
         let everything = Filter::parse(cache.resource(), None, None, &Query::default()).expect("a filter");
-        let turns = Arc::new(AtomicU64::new(0));
+        let polls = Arc::new(AtomicU64::new(0));
         let other = tokio::spawn({
-            let turns = turns.clone();
+            let polls = polls.clone();
             async move {
                 loop {
-                    turns.fetch_add(1, Ordering::Relaxed);
+                    polls.fetch_add(1, Ordering::Relaxed);
                     tokio::task::yield_now().await;
                 }
             }
         });
         let (selected, has_more) = cache.snapshot(Revision(0)).select(&everything, Some("n/00001"), 9_998).await;
         assert_eq!((selected.len(), has_more), (9_998, true));
-        assert!(turns.load(Ordering::Relaxed) >= 9, "the other task had {turns:?} turns");
+        assert!(polls.load(Ordering::Relaxed) >= 9, "the other task had {polls:?} polls");
         other.abort();
     }
 }

@@ -1,22 +1,23 @@
-//! The queues in which one write waits, so that it does not lose one race after another.
+//! The locks that one write holds, so that it does not lose one race after another. They only reduce conflicts on this server. The
+//! store's comparison of revisions is what keeps writes correct.
 
 use tokio::sync::MutexGuard;
 
-use super::{Writer, quota_turn::QuotaTurn};
+use super::{Writer, quota_lock::QuotaLock};
 use crate::objects::target::{Target, TransactionExtras};
 
 /// After this many conflicts, a write queues with the other writers of its object on this server.
 const CONFLICTS_BEFORE_QUEUE: usize = 2;
 
 #[derive(Default)]
-pub struct Turns<'a> {
+pub struct WriteLocks<'a> {
     takes_none: bool,
     conflicts: usize,
     object: Option<MutexGuard<'a, ()>>,
-    quota: Option<QuotaTurn<'a>>,
+    quota: Option<QuotaLock<'a>>,
 }
 
-impl<'a> Turns<'a> {
+impl<'a> WriteLocks<'a> {
     /// For a write that waits for a webhook in each plan.
     pub fn never() -> Self {
         Self { takes_none: true, ..Self::default() }
@@ -26,26 +27,26 @@ impl<'a> Turns<'a> {
         self.object.is_some() || self.quota.is_some()
     }
 
-    /// A write that has needed a webhook in its turn would need it in the next one, too.
-    pub fn give_up_if_holding(&mut self) {
+    /// Releases the locks before a webhook is called, and takes none again: the next plan would probably need the webhook too.
+    pub fn release_for_webhook(&mut self) {
         if self.is_holding() {
             *self = Self::never();
         }
     }
 
-    /// Takes the turn of the namespace's quotas if the write changes one. True if others came first: the plan is then out of date.
+    /// Locks the namespace's quotas if the write changes one. True if others came first: the plan is then out of date.
     pub async fn waited_for_quota(&mut self, writer: &'a Writer, target: &Target, extras: &TransactionExtras) -> bool {
         if self.takes_none || self.quota.is_some() {
             return false;
         }
-        self.quota = QuotaTurn::take(writer, target, extras).await;
-        self.quota.as_ref().is_some_and(|turn| turn.has_waited)
+        self.quota = QuotaLock::acquire(writer, target, extras).await;
+        self.quota.as_ref().is_some_and(|lock| lock.has_waited)
     }
 
     /// Counts a conflict. True if the write has then waited for the other writers of its object.
     pub async fn waited_after_conflict(&mut self, writer: &'a Writer, key: &str) -> bool {
         self.conflicts += 1;
-        // The two turns are never taken in the opposite order, which could deadlock.
+        // The two locks are never taken in the opposite order, which could deadlock.
         if self.takes_none || self.conflicts < CONFLICTS_BEFORE_QUEUE || self.is_holding() {
             return false;
         }
@@ -54,9 +55,9 @@ impl<'a> Turns<'a> {
     }
 
     /// After the write has succeeded.
-    pub async fn end(self) {
-        if let Some(turn) = self.quota {
-            turn.end().await;
+    pub async fn release(self) {
+        if let Some(lock) = self.quota {
+            lock.release().await;
         }
     }
 }
