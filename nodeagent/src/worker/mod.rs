@@ -131,7 +131,18 @@ impl Worker {
         }
     }
 
-    /// Does the next steps for the pod. The steps are boxed, because most of them are rare and have large futures.
+    /// Brings the pod closer to its spec, and returns when to look at it again.
+    ///
+    /// It reads the sandbox and the containers from the runtime, admits the pod or its new size, and asks [`plan::decide`] what to
+    /// do. It then publishes the status and executes the steps, such as creating the sandbox or starting a container. After any
+    /// progress the worker calls it again at once, so a pod's start takes several calls. A pod that is gone from the API, or that
+    /// has stopped, is only cleaned up.
+    ///
+    /// Each call begins with what the runtime reports, and not with what the last call intended. So a failed step is simply tried
+    /// again, and a restarted agent continues with the containers that it finds.
+    ///
+    /// A step that waits, such as an image pull, is interrupted when the pod is deleted or the agent shuts down. The steps are boxed,
+    /// because most of them are rare and have large futures.
     async fn sync_pod(&mut self) -> Result<NextSync, Finished> {
         let DesiredPod { pod, presence, ending } = self.desired.borrow_and_update().clone();
         if !images(&self.handled).eq(images(&pod)) {
@@ -231,15 +242,20 @@ fn images(pod: &Pod) -> impl Iterator<Item = &Option<String>> {
     pod.spec.iter().flat_map(|spec| &spec.containers).map(|container| &container.image)
 }
 
+/// The status of each readiness gate's condition, or `None` where the pod lacks that condition.
+fn readiness_gate_statuses(pod: &Pod) -> Vec<Option<&str>> {
+    let gates = pod.spec.as_ref().and_then(|spec| spec.readiness_gates.as_deref()).unwrap_or_default();
+    let conditions = pod.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default();
+    let mut statuses = Vec::new();
+    for gate in gates {
+        let condition = conditions.iter().find(|condition| condition.type_ == gate.condition_type);
+        statuses.push(condition.map(|condition| condition.status.as_str()));
+    }
+    statuses
+}
+
 /// Whether the worker must react to a change of the pod. Most changes are only the status that the agent itself has written.
 fn is_relevant_change(before: &Pod, after: &Pod) -> bool {
-    let gates = |pod: &Pod| {
-        let gates = pod.spec.iter().flat_map(|spec| spec.readiness_gates.iter().flatten());
-        let conditions = || pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-        let status =
-            |kind: &str| conditions().find(|condition| condition.type_ == kind).map(|condition| condition.status.clone());
-        gates.map(|gate| status(&gate.condition_type)).collect::<Vec<_>>()
-    };
     let old = &before.metadata;
     let new = &after.metadata;
     before.spec != after.spec
@@ -247,5 +263,5 @@ fn is_relevant_change(before: &Pod, after: &Pod) -> bool {
         || old.annotations != new.annotations
         || old.deletion_timestamp != new.deletion_timestamp
         || old.deletion_grace_period_seconds != new.deletion_grace_period_seconds
-        || gates(before) != gates(after)
+        || readiness_gate_statuses(before) != readiness_gate_statuses(after)
 }

@@ -25,6 +25,14 @@ use crate::{
     setup::{images, prepare},
 };
 
+/// One attempt to run a container.
+#[derive(Clone, Copy)]
+struct StartAttempt {
+    number: u32,
+    /// When the previous run ended, if this is a restart.
+    exited_at: Option<Timestamp>,
+}
+
 /// The text of the event `Failed`. Volumes and hooks have events of their own.
 fn event_text(waiting: &Waiting) -> Option<String> {
     match waiting.reason {
@@ -52,7 +60,8 @@ impl Worker {
             return Ok(Progress::None);
         };
         let mut tracked = std::mem::take(self.tracked.container(name));
-        let starting = self.try_start(pod, observed, slot, &sandbox.id, (attempt, exited_at), &mut tracked);
+        let starting =
+            self.try_start(pod, observed, slot, &sandbox.id, StartAttempt { number: attempt, exited_at }, &mut tracked);
         let result = starting.instrument(tracing::debug_span!("start", container = name, attempt)).await;
         // The kubelet waits for the volumes before it creates the sandbox.
         let waits_for_volumes =
@@ -90,7 +99,7 @@ impl Worker {
         observed: &ObservedPod,
         slot: &Slot<'_>,
         sandbox: &str,
-        (attempt, exited_at): (u32, Option<Timestamp>),
+        StartAttempt { number: attempt, exited_at }: StartAttempt,
         tracked: &mut TrackedContainer,
     ) -> Result<(), StartError> {
         let images = self.interruptible(images::ensure_for_volumes(&self.agent, pod, slot, tracked)).await??;
@@ -144,9 +153,10 @@ impl Worker {
         let may_hang = inputs.volumes.values().any(|record| record.remote.is_some());
         let agent = Arc::clone(&self.agent);
         let build = move || prepare::container_config(&agent, &inputs);
-        let config = match may_hang {
-            true => self.interruptible(on_own_thread(move || Ok(build()))).await?.unwrap_or_else(|error| Err(error.to_string())),
-            false => build(),
+        let config = if may_hang {
+            self.interruptible(on_own_thread(move || Ok(build()))).await?.unwrap_or_else(|error| Err(error.to_string()))
+        } else {
+            build()
         };
         Ok(config.map_err(Waiting::misconfigured)?)
     }

@@ -31,8 +31,17 @@ const MAX_WATCH_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Events that are waiting are sent together, up to about this size.
 const BATCH_BYTES: usize = 32 * 1024;
 
-/// Starts a watch. If the events after the resourceVersion are no longer available, the watch has only one event, the error 410.
-/// Clients list again when they get this error in the stream, as from `k8s.io/apiserver/pkg/storage/cacher`.
+/// Starts a watch, and returns the stream of its events.
+///
+/// Events come from this master's watch cache. A watch without a resourceVersion takes a snapshot of the cache and subscribes in
+/// one step, so no change falls between the initial objects and the first event. A watch with a resourceVersion first waits until
+/// the cache has reached that revision, and then subscribes to the changes after it. Revisions are the same on all masters, so a
+/// client can resume at any of them.
+///
+/// A client gets every change in order, or its stream ends. The stream ends without an error when the cache disconnects the
+/// watcher, at the timeout and at shutdown, and the client then resumes from its last event. If the events after the
+/// resourceVersion are no longer available, the only event is the error 410. Clients list again when they get this error in the
+/// stream, as from `k8s.io/apiserver/pkg/storage/cacher`.
 ///
 /// # Errors
 /// 400 or 422 for invalid parameters, 429 when too many watches are open, 504 for a resourceVersion that this server does not
@@ -44,19 +53,19 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answ
     let mut frames = WatchFrames::new(request.resource.clone(), request.accepted, include, server.objects.clock().clone());
     let content_type = frames.content_type();
     // The leader's own loops must work however many watches others have.
-    let is_limited = request.context.origin != Origin::ControlLoop;
-    let permit = is_limited.then(|| server.limits.open_watch(&request.context.user.name)).transpose()?;
+    let is_own_loop = request.context.origin == Origin::ControlLoop;
+    let permit = if is_own_loop { None } else { Some(server.limits.open_watch(&request.context.user.name)?) };
     let send_state = options.initial_events == Some(InitialEvents::Sent);
     let start = choose_start(server, &options, send_state).await?;
     let cache = server.objects.refreshed_cache(&request.resource).await?;
     if !request.resource.has_definition_of(cache.resource()) {
-        // The definition has changed since the request began. The client watches again, as after any such change.
+        // The CRD has changed since the request began. The client watches again, as after any such change.
         return Ok(Answer::Stream { content_type, body: body::empty() });
     }
     let mut initial = None;
     let cache_filter = filter.before_conversion(&request.resource);
     let (subscription, from) = match start {
-        Start::State => {
+        WatchStart::State => {
             let (snapshot, subscription) = cache.snapshot_and_subscribe(cache_filter, server.objects.caches().applied());
             if options.initial_events != Some(InitialEvents::Skipped) {
                 server.metrics.count_list(&filter);
@@ -67,7 +76,7 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answ
             }
             (subscription, snapshot.revision)
         }
-        Start::After(revision) => match resume(server, &cache, &cache_filter, last_known(revision)).await {
+        WatchStart::After(revision) => match resume(server, &cache, &cache_filter, last_known(revision)).await {
             Ok(subscription) => (subscription, revision),
             Err(SubscribeError::TooOld { requested, oldest }) => {
                 frames.add_error(&Status::expired(format!("too old resource version: {requested} ({oldest})")));
@@ -75,14 +84,10 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answ
             }
         },
     };
-    let duration = options.timeout_seconds.filter(|seconds| *seconds > 0).map_or_else(
-        || DEFAULT_WATCH_TIMEOUT + Duration::from_secs(server.objects.random().random_range(0..DEFAULT_WATCH_TIMEOUT.as_secs())),
-        |seconds| Duration::from_secs(seconds).min(MAX_WATCH_TIMEOUT),
-    );
+    let duration = watch_duration(server, options.timeout_seconds);
     // A new leader must know that its loops have all changes before they act.
-    let first_bookmark =
-        if request.context.origin == Origin::ControlLoop { Duration::ZERO } else { server.settings.bookmark_period };
-    let session = Session {
+    let first_bookmark = if is_own_loop { Duration::ZERO } else { server.settings.bookmark_period };
+    let running = RunningWatch {
         server: server.clone(),
         frames,
         initial,
@@ -96,8 +101,19 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answ
         is_finished: false,
         _permit: permit,
     };
-    let pieces = stream::unfold(session, |mut session| async move { session.next().await.map(|piece| (piece, session)) });
-    Ok(Answer::Stream { content_type, body: body::stream(pieces) })
+    let chunks = stream::unfold(running, |mut running| async move { running.next().await.map(|chunk| (chunk, running)) });
+    Ok(Answer::Stream { content_type, body: body::stream(chunks) })
+}
+
+/// Without a timeout from the client, the duration is random, so that watches which began together do not end together.
+fn watch_duration(server: &ApiServer, timeout_seconds: Option<u64>) -> Duration {
+    match timeout_seconds {
+        Some(seconds) if seconds > 0 => Duration::from_secs(seconds).min(MAX_WATCH_TIMEOUT),
+        _ => {
+            let jitter_seconds = server.objects.random().random_range(0..DEFAULT_WATCH_TIMEOUT.as_secs());
+            DEFAULT_WATCH_TIMEOUT + Duration::from_secs(jitter_seconds)
+        }
+    }
 }
 
 /// The last revision that the client has seen.
@@ -123,19 +139,19 @@ async fn resume(
 }
 
 /// The start of a watch.
-enum Start {
+enum WatchStart {
     /// The current objects.
     State,
     /// The first event after a revision.
     After(Revision),
 }
 
-async fn choose_start(server: &ApiServer, options: &ListOptions, send_state: bool) -> Result<Start, Status> {
+async fn choose_start(server: &ApiServer, options: &ListOptions, send_state: bool) -> Result<WatchStart, Status> {
     match options.revision {
         // "Get State and Start at Most Recent" in Kubernetes' documentation.
         None => {
             server.objects.catch_up().await?;
-            Ok(Start::State)
+            Ok(WatchStart::State)
         }
         Some(Revision(0)) => {
             // The watch needs the current objects, so the caches must be filled.
@@ -145,18 +161,18 @@ async fn choose_start(server: &ApiServer, options: &ListOptions, send_state: boo
                 .wait_for(Revision(0))
                 .await
                 .map_err(|_| Status::unavailable("the watch cache is not filled yet"))?;
-            Ok(Start::State)
+            Ok(WatchStart::State)
         }
         Some(revision) => {
             let reached = server.objects.caches().wait_for(revision).await;
             reached.map_err(|behind| too_large_resource_version(behind.requested, behind.current))?;
-            Ok(if send_state { Start::State } else { Start::After(revision) })
+            Ok(if send_state { WatchStart::State } else { WatchStart::After(revision) })
         }
     }
 }
 
 /// A running watch. The body of the response owns it, so it ends when the client disconnects.
-struct Session {
+struct RunningWatch {
     server: Arc<ApiServer>,
     frames: WatchFrames,
     /// The initial objects that have not been sent yet.
@@ -176,12 +192,15 @@ struct Session {
     _permit: Option<Arc<StreamPermit>>,
 }
 
-impl Session {
+impl RunningWatch {
+    /// The next bytes for the client; `None` at the end. The initial objects come first, and then the changes in batches.
     async fn next(&mut self) -> Option<Bytes> {
         loop {
-            match self.frames.encoded.pop() {
-                None if !self.is_finished => {}
-                piece => return piece,
+            if let Some(chunk) = self.frames.encoded.pop() {
+                return Some(chunk);
+            }
+            if self.is_finished {
+                return None;
             }
             if self.initial.is_some() {
                 self.server.limits.work_pool().throttle_bulk_step().await;
@@ -259,7 +278,11 @@ impl Session {
                     None => self.add_object(event.kind, event.object()),
                 }
             }
-            Some(Delivery::Transaction(events)) => events.into_iter().for_each(|event| self.add(Some(Delivery::Event(event)))),
+            Some(Delivery::Transaction(events)) => {
+                for event in events {
+                    self.add(Some(Delivery::Event(event)));
+                }
+            }
             Some(Delivery::Expired) => self.fail(&Status::expired("The resourceVersion for the provided watch is too old.")),
             None => self.is_finished = true,
         }

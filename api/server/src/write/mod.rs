@@ -167,8 +167,20 @@ impl<'a> Write<'a> {
         Converter::of(&self.writer.conversions, &self.target.resource)
     }
 
-    /// Reads the object, plans the change and writes it. Starts again when the object has changed in between, for as long as the
-    /// caller waits.
+    /// Writes one object, with optimistic concurrency.
+    ///
+    /// It reads the object, lets `modification` plan the change (which includes admission), and sends a transaction that succeeds
+    /// only if the object still has the revision that was read. If another write came first, it plans again from the newer object,
+    /// for as long as the caller waits. If a mutating webhook renames a new object, it starts over under that name.
+    ///
+    /// A write that is acknowledged was planned from the very revision that it replaces. The first read is local and may be stale,
+    /// which the transaction finds out. A refusal, a dry run and a write that changes nothing send no transaction, so they are
+    /// planned from a linearizable read before they are reported.
+    ///
+    /// [`Modification::plan`] may be called several times, so it must not have effects of its own.
+    ///
+    /// # Errors
+    /// The plan's refusal, or the store's error. After an error of the store, the write may still have taken effect.
     pub async fn run(&self, modification: &mut dyn Modification) -> Result<WriteOutcome, Status> {
         let attempts = Attempts::default();
         let mut write = Write { attempts: Some(&attempts), ..self.clone() };
@@ -189,17 +201,19 @@ impl<'a> Write<'a> {
         // A webhook can be slow. Such a write plans as rarely as possible, and holds no lock that others could wait for.
         let has_converter = self.converter().is_some();
         let mut locks = if has_converter { WriteLocks::never() } else { WriteLocks::default() };
-        let mut basis = if is_dry_run || has_converter { self.newest().await? } else { self.local().await? };
+        let mut basis = if is_dry_run || has_converter { self.read_newest().await? } else { self.read_local().await? };
         loop {
             let seen = basis.current.as_ref().map_or(Revision::default(), |current| current.revision);
             // The review of a POST has no stored object that could be out of date.
             let is_post = self.name_in_path.is_empty() && basis.current.is_none() && self.api_request.is_some();
             attempts.begin(seen, (basis.is_newest || is_post) && !locks.is_holding());
             let planned = self.plan(basis.current.as_ref(), modification).await;
-            match planned.is_err().then(|| attempts.take_interruption()).flatten() {
+            // Admission fails the plan when it needs another one, and notes why in `attempts`.
+            let interruption = if planned.is_err() { attempts.take_interruption() } else { None };
+            match interruption {
                 Some(Interruption::WantsCall) => {
                     locks.release_for_webhook();
-                    basis = self.newest().await?;
+                    basis = self.read_newest().await?;
                     continue;
                 }
                 Some(renamed) => return Err(attempts.interrupt(renamed)),
@@ -207,11 +221,12 @@ impl<'a> Write<'a> {
             }
             let is_a_change = matches!(planned, Ok(EncodedPlan { is_unchanged: false, .. }));
             if !basis.is_newest && !is_a_change {
-                basis = self.newest().await?;
+                // No transaction would reveal that this result comes from a stale object.
+                basis = self.read_newest().await?;
                 continue;
             }
             let mut planned = planned?;
-            // This is how users finish the rotation of an encryption key.
+            // Users finish the rotation of an encryption key by writing each object back unchanged.
             if planned.is_unchanged && objects.encrypted().has_old_key(&key).await.map_err(|error| status_of(&error))? {
                 planned.is_unchanged = false;
             }
@@ -222,7 +237,7 @@ impl<'a> Write<'a> {
                 basis.current = writer.read_local(target).await?;
                 continue;
             }
-            // Freeing it is cheaper now, while it is still in the processor's cache.
+            // Freeing the old object is cheaper now, while it is still in the CPU cache.
             drop(basis);
             let mut transaction = planned.transaction(&key, seen, self.context);
             transaction.success = revisions::separate(objects.caches(), transaction.success);
@@ -239,16 +254,16 @@ impl<'a> Write<'a> {
             }
             basis = self.after_conflict(result).await?;
             if locks.waited_after_conflict(writer, &key).await {
-                basis = self.local().await?;
+                basis = self.read_local().await?;
             }
         }
     }
 
-    async fn local(&self) -> Result<Basis, Status> {
+    async fn read_local(&self) -> Result<Basis, Status> {
         Ok(Basis { current: self.writer.read_local(&self.target).await?, is_newest: false })
     }
 
-    async fn newest(&self) -> Result<Basis, Status> {
+    async fn read_newest(&self) -> Result<Basis, Status> {
         Ok(Basis { current: self.writer.read_newest(&self.target).await?, is_newest: true })
     }
 
