@@ -24,6 +24,9 @@ use crate::{
     query::Query,
 };
 
+/// The page asks for some reports every second, and often over a slow link, so they are compressed earlier than API responses.
+const REPORT_GZIP_MINIMUM: respond::GzipMinimumBytes = respond::GzipMinimumBytes(8 * 1024);
+
 #[derive(Deserialize)]
 struct Login {
     code: String,
@@ -58,7 +61,9 @@ pub async fn answer(
             return Ok(console.page(&server.console_view(), path, accepts_gzip)?.map(body::full));
         }
         (ConsoleRoute::Report(name), &Method::GET) => {
-            return Ok(not_cached(respond::bytes(console.report(&server.console_view(), user, name).await?, "application/json")));
+            let mut response = respond::bytes(console.report(&server.console_view(), user, name).await?, "application/json");
+            response.extensions_mut().insert(REPORT_GZIP_MINIMUM);
+            return Ok(not_cached(response));
         }
         (ConsoleRoute::Links, &Method::POST) => json!({ "code": server.access.create_link(user, proof?).await? }),
         (ConsoleRoute::Login, &Method::POST) => {

@@ -114,9 +114,14 @@ async fn respond_list(
     response
 }
 
+/// In the extensions of a response, this replaces the size from which [`compress`] compresses it.
+#[derive(Clone, Copy)]
+pub struct GzipMinimumBytes(pub usize);
+
 /// Compresses the response if it is a large document. Streams stay as they are.
 pub async fn compress(work_pool: &Arc<WorkPool>, response: Response<ResponseBody>, class: CallerClass) -> Response<ResponseBody> {
-    let is_large = response.extensions().get::<DocumentLength>().is_some_and(|length| length.0 >= GZIP_MINIMUM_BYTES);
+    let minimum_bytes = response.extensions().get::<GzipMinimumBytes>().map_or(GZIP_MINIMUM_BYTES, |minimum| minimum.0);
+    let is_large = response.extensions().get::<DocumentLength>().is_some_and(|length| length.0 >= minimum_bytes);
     if !is_large {
         return response;
     }
