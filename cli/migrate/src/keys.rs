@@ -11,6 +11,7 @@ use jiff::Timestamp;
 use ring::rand::{SystemRandom, generate};
 use serde_json::{Value, json};
 use trireme_apiserver::SigningKey;
+use trireme_output::remark;
 use trireme_schema::json::Json;
 use trireme_transport::certificates::{Authority, Certificate, Credentials, Lifetime, Subject};
 
@@ -157,6 +158,11 @@ fn new_encryption_config(old_file: &Path) -> Result<String> {
         entries.push(json!({ "resources": entry["resources"], "providers": providers }));
     }
     if entries.is_empty() {
+        remark!(
+            "Failed to read the encryption configuration {}, so the masters will encrypt only Secrets. If it names other resources, \
+             add them to the masters' encryption.yaml.",
+            old_file.display()
+        );
         entries.push(json!({ "resources": ["secrets"], "providers": encrypting }));
     }
     let config = json!({ "apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration", "resources": entries });
