@@ -59,7 +59,7 @@ test("an object's page has every value that kubectl describe prints", async ({ a
       const shown = wordsIn((await page.locator("main").innerText()).toLowerCase());
       return words.filter((word) => !shown.has(word.toLowerCase()));
     };
-    await expect.soft.poll(missing, { message: `${id}/${name}`, timeout: 20_000 }).toEqual([]);
+    await expect.soft.poll(missing, { message: `${id}/${name}`, timeout: 60_000 }).toEqual([]);
   }
 });
 

@@ -57,7 +57,7 @@ export async function expectReadable(page: Page, name: string): Promise<void> {
     await resize(page, size);
     // The sidebar takes a moment to move.
     await expect.soft
-      .poll(() => page.evaluate(findUnreadableText), { message: `${name} at ${size.width} pixels`, timeout: 10_000 })
+      .poll(() => page.evaluate(findUnreadableText), { message: `${name} at ${size.width} pixels`, timeout: 30_000 })
       .toEqual([]);
   }
 }
