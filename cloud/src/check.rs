@@ -1,4 +1,4 @@
-//! `trireme provider check`: makes the calls that the leader would make, and says what is wrong with the answers.
+//! `trireme provider check`: makes the calls that the leader would make, and says what is wrong with the responses.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -13,7 +13,7 @@ use crate::plugin::{
 };
 
 /// How long a machine or a load balancer may take to appear, to stop and to go.
-const PATIENCE: Duration = Duration::from_secs(300);
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const PAIRS: [[Operation; 2]; 2] =
     [[Operation::AddMachine, Operation::RemoveMachine], [Operation::EnsureLoadBalancer, Operation::DeleteLoadBalancer]];
@@ -52,9 +52,9 @@ pub async fn run(plugin: &Plugin, create_in: Option<&str>) -> Result<()> {
 }
 
 async fn wait_until(what: &str, holds: impl AsyncFn() -> Result<bool>) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + OPERATION_TIMEOUT;
     while !holds().await? {
-        ensure!(Instant::now() < deadline, "not within {} s: {what}", PATIENCE.as_secs());
+        ensure!(Instant::now() < deadline, "not within {} s: {what}", OPERATION_TIMEOUT.as_secs());
         sleep(POLL_INTERVAL).await;
     }
     Ok(())

@@ -29,7 +29,7 @@ enum ProviderCommand {
     Local {
         operation: String,
         #[command(flatten)]
-        folder: DataDirArgs,
+        dir: DataDirArgs,
     },
 }
 
@@ -86,11 +86,11 @@ pub fn run(args: ProviderArgs) -> LocalBoxFuture<'static, Result<()>> {
 async fn dispatch(args: ProviderArgs) -> Result<()> {
     match args.command {
         ProviderCommand::Check(args) => check::run(&args.plugin()?, args.create_in.as_deref()).await,
-        ProviderCommand::Local { operation, folder } => {
+        ProviderCommand::Local { operation, dir } => {
             let operation = Operation::named(&operation).with_context(|| format!("there is no operation `{operation}`"))?;
             let request = serde_json::from_reader(std::io::stdin()).context("the standard input is not a valid JSON request")?;
-            let answer = local::answer(&Layout::find(folder.data_dir.as_deref())?, operation, request).await?;
-            say!("{}", serde_json::to_string(&answer)?);
+            let response = local::respond(&Layout::find(dir.data_dir.as_deref())?, operation, request).await?;
+            say!("{}", serde_json::to_string(&response)?);
             Ok(())
         }
     }

@@ -30,14 +30,14 @@ use crate::{
 };
 
 pub struct CloudConfig {
-    /// Has the rights of the loops' own account.
+    /// Has the permissions of the loops' own account.
     pub client: Client,
     /// Has those of `system:kube-controller-manager`. It reads Secrets and writes events.
     pub shared_client: Client,
     pub informers: Informers,
     pub clock: Arc<dyn Clock>,
     pub seed: u64,
-    /// The folder of the plug-ins (`--provider-dir`).
+    /// The directory of the plug-ins (`--provider-dir`).
     pub plugin_dir: PathBuf,
     /// `None` if another program replaces the scheduler.
     pub forecasts: Option<Forecasts>,

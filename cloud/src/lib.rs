@@ -9,8 +9,8 @@
 //! | `machine_groups` | adds machines for pending pods, and removes idle ones | the scheduler's `forecast` |
 //! | `load_balancers` | gives Services the load balancers of a provider | |
 //!
-//! - **Invariant**: a node gets the taint `out-of-service` only after its plug-in has answered that it is off, or its self-fencing
-//!   lease has ended.
+//! - **Invariant**: a node gets the taint `out-of-service` only after its plug-in has answered that it is off, or its
+//!   self-fencing lease has ended.
 //! - **Invariant**: each machine is written down before a plug-in is asked to create, destroy or power it off. A former leader
 //!   cannot write, and a new one repeats the call with the same name.
 //! - **Invariant**: no Node is deleted, and no machine destroyed, while the last check of its provider has failed.
@@ -36,7 +36,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
-use trireme_controlloop::{RecorderSink, definitions};
+use trireme_controlloop::{RecorderSink, crds};
 
 use self::context::Cloud;
 pub use self::{
@@ -57,7 +57,7 @@ async fn run_loops(config: CloudConfig, shutdown: CancellationToken) {
     let recorder = sink.recorder(NAME);
     let events = sink.run(config.shared_client.clone(), shutdown.clone());
     let loops = async {
-        definitions::install(&config.client, objects::DEFINITIONS).await;
+        crds::install(&config.client, objects::CRDS).await;
         let cloud = Arc::new(Cloud::new(config, recorder, shutdown.clone()));
         // Most clusters have no provider, and then need none of the loops.
         cloud.wait_until_used().await;

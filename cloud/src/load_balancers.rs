@@ -39,7 +39,7 @@ const PENDING_DELAY: Duration = Duration::from_secs(3);
 struct Balancers {
     cloud: Arc<Cloud>,
     services: Arc<Informer<Service>>,
-    /// What each provider was told last, and its answer.
+    /// What each provider was told last, and its response.
     ensured: Mutex<HashMap<ObjectKey, (LoadBalancer, Vec<Ingress>)>>,
 }
 

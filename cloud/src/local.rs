@@ -17,23 +17,23 @@ const OPERATIONS: [Operation; 5] =
     [Operation::ListMachines, Operation::PowerOff, Operation::PowerOn, Operation::AddMachine, Operation::RemoveMachine];
 const REGION: &str = "local";
 
-pub async fn answer(layout: &Layout, operation: Operation, request: Request) -> Result<Answer> {
+pub async fn respond(layout: &Layout, operation: Operation, request: Request) -> Result<Answer> {
     let ask = async |request: control::Request| control::ask(layout, &request).await?.ok_or_else(|| layout.not_running());
     if let Some(name) = request.settings.keys().next() {
         bail!("the provider local has no settings; remove {name}");
     }
     let Machine { name, zone, capacity, .. } = request.machine.unwrap_or_default();
-    let mut answer = Answer::default();
+    let mut response = Answer::default();
     match operation {
-        Operation::Describe => answer.operations = OPERATIONS.iter().map(|operation| operation.name().to_owned()).collect(),
+        Operation::Describe => response.operations = OPERATIONS.iter().map(|operation| operation.name().to_owned()).collect(),
         Operation::ListMachines => {
             let processes = ask(control::Request::List).await?;
             let spec = ClusterSpec::load_existing(layout)?;
-            answer.machines = spec.nodes.iter().map(|node| machine(layout, node, &processes)).collect();
+            response.machines = spec.nodes.iter().map(|node| machine(layout, node, &processes)).collect();
         }
         Operation::PowerOff => {
             ask(control::Request::PowerOff { name }).await?;
-            OFF.clone_into(&mut answer.power);
+            OFF.clone_into(&mut response.power);
         }
         Operation::PowerOn => {
             if layout.powered_off(&name).exists() {
@@ -49,7 +49,7 @@ pub async fn answer(layout: &Layout, operation: Operation, request: Request) -> 
         }
         Operation::EnsureLoadBalancer | Operation::DeleteLoadBalancer => bail!("a local cluster has its own load balancers"),
     }
-    Ok(answer)
+    Ok(response)
 }
 
 fn machine(layout: &Layout, node: &NodeSpec, processes: &[Process]) -> Machine {

@@ -1,4 +1,4 @@
-//! The kinds `Provider` and `MachineGroup`, and what the loops write into Nodes. The schemas are in `definitions.yaml`.
+//! The kinds `Provider` and `MachineGroup`, and what the loops write into Nodes. The schemas are in `crds.yaml`.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use trireme_controlloop::{custom_kind, meta::annotation};
 use trireme_placement::nodes::{FENCING, LabelMap, taints};
 
-pub const DEFINITIONS: &str = include_str!("definitions.yaml");
+pub const CRDS: &str = include_str!("crds.yaml");
 
 /// An annotation of a Node, or of a Service with a load balancer: the Provider that has it.
 pub const PROVIDER: &str = "trireme.io/provider";

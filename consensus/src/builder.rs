@@ -23,7 +23,7 @@ use crate::{
     log_purge::LogPurger,
     member::Member,
     membership::{
-        admin::GroupAdmin, changes::MembershipChanges, folder::FolderRecord, group::GroupObserver, removal::Removal,
+        admin::GroupAdmin, changes::MembershipChanges, dir::DirRecord, group::GroupObserver, removal::Removal,
         transfer::LeadershipTransfer,
     },
     metrics::{MemberCounters, MemberMetrics},
@@ -71,7 +71,7 @@ pub struct MemberBuilder {
     timing: Timing,
     limits: Limits,
     log: LogStore,
-    folder: Arc<FolderRecord>,
+    dir: Arc<DirRecord>,
     disks: Arc<DiskSpace>,
     size_limit: Arc<SizeLimit>,
     applied: watch::Receiver<Applied>,
@@ -106,7 +106,7 @@ impl MemberBuilder {
             timing: config.timing.clone(),
             limits: config.limits.clone(),
             log: data.log.clone(),
-            folder: data.folder.clone(),
+            dir: data.dir.clone(),
             disks: Arc::new(DiskSpace::new(engines, data.log.writer().state())),
             size_limit: Arc::new(SizeLimit::new(data.state_machine.clone(), config.limits.store_bytes)),
             hashes: StateHashes { context: context.clone(), corruption: data.corruption.clone() },
@@ -152,7 +152,7 @@ impl MemberBuilder {
         let (read_barrier, runner) = shared_call();
         let barrier = ReadBarrier {
             context: self.context.clone(),
-            folder: self.folder.ids().own,
+            dir: self.dir.ids().own,
             log: self.log.clone(),
             own_read_index: read_index.clone(),
             read_indexes: Questions::new(self.context.channels.clone()),
@@ -200,7 +200,7 @@ impl MemberBuilder {
         let hash_monitor = HashMonitor {
             hashes: self.hashes.clone(),
             isolation: isolation.clone(),
-            folder: self.folder.clone(),
+            dir: self.dir.clone(),
             check_interval: self.timing.hash_check_interval,
             compared: self.counters.hashes_compared.clone(),
         };
@@ -214,7 +214,8 @@ impl MemberBuilder {
         self.tasks.spawn(|shutdown| content_monitor.run(shutdown));
     }
 
-    /// Starts what keeps the disks from filling up: log purging, compaction, and the watch over the free space and the store's size.
+    /// Starts what keeps the disks from filling up: log purging, compaction, and the watch over the free space and the store's
+    /// size.
     pub fn start_space_management(&self, proposals: &Arc<Proposals>, transfer: &LeadershipTransfer) {
         let purger = LogPurger {
             raft: self.context.raft.clone(),
@@ -268,7 +269,7 @@ impl MemberBuilder {
         let raft = &self.context.raft;
         let shutdown = &self.tasks.shutdown;
         let services = PeerServices {
-            folder: self.folder.clone(),
+            dir: self.dir.clone(),
             replication: ReplicationService {
                 context: self.context.clone(),
                 disks: self.disks.clone(),
@@ -299,7 +300,7 @@ impl MemberBuilder {
             member,
             client_urls,
             is_tie_breaker: self.is_tie_breaker,
-            folder: self.folder.clone(),
+            dir: self.dir.clone(),
             corruption: self.corruption().clone(),
             disks: self.disks.clone(),
             size_limit: self.size_limit.clone(),

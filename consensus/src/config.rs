@@ -21,10 +21,10 @@ pub type WallClock = Arc<dyn Fn() -> u64 + Send + Sync>;
 
 /// Everything that a master needs to take part in the group.
 pub struct MasterConfig {
-    /// The id of this member. It belongs to one data folder, and is never used for another one.
+    /// The id of this member. It belongs to one data directory, and is never used for another one.
     pub member_id: MemberId,
-    /// A random number, which becomes the id of the data folder if that is new.
-    pub new_folder_id: u64,
+    /// A random number, which becomes the id of the data directory if that is new.
+    pub new_dir_id: u64,
     pub name: String,
     pub zone: String,
     /// The name of the cluster: a DNS label (lower case letters, digits, hyphens). Stored with the data. Members of other
@@ -44,7 +44,7 @@ pub struct MasterConfig {
     /// Opens connections to other members: [`crate::TcpDialer`] outside tests.
     pub dialer: Arc<dyn Dialer>,
     /// The initial list: all members of a new cluster, including this one. The group is formed when all of them run. Empty for a
-    /// member that joins a running cluster. Ignored once the data folder belongs to a group.
+    /// member that joins a running cluster. Ignored once the data directory belongs to a group.
     pub members: Vec<(MemberId, Member)>,
     /// Addresses (`host:port`) of members, for one that joins a running cluster.
     pub join: Vec<String>,
@@ -115,7 +115,8 @@ pub struct Limits {
     pub kept_entries: u64,
     /// How many bytes of such entries stay.
     pub kept_bytes: u64,
-    /// The size of the current keys and values at which writes that grow the store are refused. The lowest of all members applies.
+    /// The size of the current keys and values at which writes that grow the store are refused. The lowest of all members
+    /// applies.
     pub store_bytes: Option<u64>,
 }
 

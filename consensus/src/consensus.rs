@@ -35,7 +35,7 @@ use crate::{
     membership::{
         admin::GroupAdmin,
         bootstrap::Bootstrap,
-        folder::{FolderContent, FolderRecord},
+        dir::{DirContent, DirRecord},
         joining::Registration,
         lifecycle::{MemberLifecycle, MemberState},
         removal::Removal,
@@ -66,7 +66,7 @@ pub struct Consensus {
     metrics: Arc<MemberMetrics>,
     storage_metrics: StorageMetrics,
     leadership: watch::Receiver<Leadership>,
-    folder: Arc<FolderRecord>,
+    dir: Arc<DirRecord>,
     removal: Arc<Removal>,
     now_ms: WallClock,
     tasks: BackgroundTasks,
@@ -76,8 +76,8 @@ pub struct Consensus {
 }
 
 impl Consensus {
-    /// As [`Consensus::start`], on `threads`. With those of [`Threads::for_member`], this member sends heartbeats, votes and takes
-    /// entries in time, however busy the caller's runtime is.
+    /// As [`Consensus::start`], on `threads`. With those of [`Threads::for_member`], this member sends heartbeats, votes and
+    /// takes entries in time, however busy the caller's runtime is.
     pub async fn start_on(threads: Threads, config: MasterConfig) -> Result<Arc<Self>, ConsensusError> {
         let starting = threads.handle().spawn(async move {
             let listener = config.listener.move_to_current_runtime()?;
@@ -123,31 +123,26 @@ impl Consensus {
         builder.start_space_management(&requests.proposals, &admin.transfer);
         builder.start_lease_expiry(&requests.proposals, config.now_ms.clone());
         let status = builder.status_reporter(member.clone(), config.client_urls);
-        let removal = Arc::new(Removal::new(data.folder.clone(), builder.tasks.shutdown.clone()));
+        let removal = Arc::new(Removal::new(data.dir.clone(), builder.tasks.shutdown.clone()));
         builder.serve_peers(config.listener, &requests, &admin, &status, &removal);
 
         let context = builder.context.clone();
-        let registration = Registration {
-            context: context.clone(),
-            folder: data.folder.clone(),
-            admin: admin.clone(),
-            member,
-            join: config.join,
-        };
+        let registration =
+            Registration { context: context.clone(), dir: data.dir.clone(), admin: admin.clone(), member, join: config.join };
         let lifecycle = MemberLifecycle { registration, removal: removal.clone() };
         let has_initial_members = !initial_members.is_empty();
         let bootstrap = Bootstrap {
-            folder: data.folder.clone(),
+            dir: data.dir.clone(),
             content: data.content,
             hashes: builder.hashes.clone(),
             members: initial_members,
             delay: config.timing.bootstrap_delay,
         };
-        let state = match (data.folder.is_admitted(), has_initial_members) {
+        let state = match (data.dir.is_admitted(), has_initial_members) {
             (false, true) => MemberState::Bootstrapping(bootstrap, lifecycle),
             (false, false) => MemberState::Joining(lifecycle),
             // The member stopped between its admission and its first vote, so the group may not be formed yet.
-            (true, true) if data.content == FolderContent::Empty => MemberState::Bootstrapping(bootstrap, lifecycle),
+            (true, true) if data.content == DirContent::Empty => MemberState::Bootstrapping(bootstrap, lifecycle),
             (true, _) => MemberState::Active(lifecycle),
         };
         let consensus = Self {
@@ -158,7 +153,7 @@ impl Consensus {
             status,
             storage_metrics: data.metrics,
             leadership: builder.leadership.clone(),
-            folder: data.folder,
+            dir: data.dir,
             removal,
             now_ms: config.now_ms,
             tasks: builder.tasks.clone(),
@@ -195,7 +190,7 @@ impl Consensus {
     /// # Errors
     /// When the group refuses it, or it shuts down.
     pub async fn wait_until_admitted(&self) -> Result<(), ConsensusError> {
-        while !self.folder.is_admitted() {
+        while !self.dir.is_admitted() {
             tokio::select! {
                 () = self.tasks.shutdown.cancelled() => {
                     return Err(self.removal().unwrap_or_else(|| ConsensusError::Stopped("this member is stopping".to_owned())));
@@ -431,7 +426,7 @@ impl Store for Consensus {
     }
 }
 
-/// The state machine gave the answer to another kind of command.
+/// The state machine gave the response to another kind of command.
 fn unexpected(reply: &CommandReply) -> StoreError {
     StoreError::Failed(format!("unexpected response to a command: {reply:?}"))
 }

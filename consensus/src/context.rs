@@ -33,12 +33,12 @@ pub struct MemberContext {
 pub struct KnownLeader {
     pub id: MemberId,
     pub address: String,
-    pub folder: Option<u64>,
+    pub dir: Option<u64>,
 }
 
 impl KnownLeader {
     pub fn addressee(&self) -> Addressee<'_> {
-        Addressee { id: self.id, address: &self.address, folder: self.folder }
+        Addressee { id: self.id, address: &self.address, dir: self.dir }
     }
 }
 
@@ -76,16 +76,16 @@ impl MemberContext {
         (membership.voter_ids().collect(), others.map(|(id, member)| (*id, member.clone())).collect())
     }
 
-    /// The leader, as far as this member knows; this member itself if it leads. A new member hears from the leader before its log has
-    /// the leader's address, and cannot reach it until then.
+    /// The leader, as far as this member knows; this member itself if it leads. A new member hears from the leader before its log
+    /// has the leader's address, and cannot reach it until then.
     pub fn leader(&self) -> Option<KnownLeader> {
         let server = self.raft.server_metrics();
         let metrics = server.borrow_watched();
         let id = metrics.current_leader?;
         match metrics.membership_config.membership().get_node(&id) {
-            Some(member) => Some(KnownLeader { id, address: member.address.clone(), folder: member.folder }),
+            Some(member) => Some(KnownLeader { id, address: member.address.clone(), dir: member.dir }),
             // It has removed itself, and leads until that is committed.
-            None => (id == self.id).then(|| KnownLeader { id, address: String::new(), folder: None }),
+            None => (id == self.id).then(|| KnownLeader { id, address: String::new(), dir: None }),
         }
     }
 }

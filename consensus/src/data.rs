@@ -11,7 +11,7 @@ use crate::{
     health::corruption::alarm::CorruptionRecord,
     member::Member,
     membership::{
-        folder::{FolderContent, FolderRecord},
+        dir::{DirContent, DirRecord},
         identity, restore,
     },
     raft::log_store::LogStore,
@@ -21,8 +21,8 @@ use crate::{
 pub struct MemberData {
     pub log: LogStore,
     pub state_machine: StateMachine,
-    pub folder: Arc<FolderRecord>,
-    pub content: FolderContent,
+    pub dir: Arc<DirRecord>,
+    pub content: DirContent,
     pub corruption: Arc<CorruptionRecord>,
     pub metrics: StorageMetrics,
 }
@@ -34,7 +34,7 @@ impl MemberData {
         let state_engine = config.state_engine.clone();
         let cluster_id = config.cluster_id.clone();
         let member_id = config.member_id;
-        let new_folder_id = config.new_folder_id;
+        let new_dir_id = config.new_dir_id;
         let initial_members = initial_members.clone();
         let opening = move || -> Result<Self, ConsensusError> {
             let metrics = StorageMetrics::default();
@@ -48,14 +48,14 @@ impl MemberData {
             identity::check_complete(&store, &state_machine)?;
             let corruption = CorruptionRecord::open(log.clone())?;
             let content = if store.is_pristine() {
-                FolderContent::Empty
+                DirContent::Empty
             } else if restore::check_restored(&log, &state_machine, &initial_members)? {
-                FolderContent::Restored
+                DirContent::Restored
             } else {
-                FolderContent::Used
+                DirContent::Used
             };
-            let folder = FolderRecord::open(log, member_id, new_folder_id, content, &initial_members)?;
-            Ok(Self { log: store, state_machine, folder: Arc::new(folder), content, corruption: Arc::new(corruption), metrics })
+            let dir = DirRecord::open(log, member_id, new_dir_id, content, &initial_members)?;
+            Ok(Self { log: store, state_machine, dir: Arc::new(dir), content, corruption: Arc::new(corruption), metrics })
         };
         trireme_system::spawn_blocking(opening).await.map_err(std::io::Error::other)?
     }

@@ -31,7 +31,8 @@ pub enum Refusal {
     #[error("another change of the membership is under way")]
     InProgress,
     #[error("member {0} is registered with a different data directory")]
-    OtherFolder(MemberId),
+    #[serde(rename = "OtherFolder")]
+    OtherDir(MemberId),
     #[error("the cluster uses commands of version {needed}; the member supports only up to {known}")]
     TooOld { known: u32, needed: u32 },
     #[error("{0} is a tie-breaker, which does not lead")]
@@ -153,15 +154,15 @@ pub fn group_command_version(stored: &StoredMembership) -> u32 {
 /// The same for `members`, each with whether it votes. A learner that has not registered yet does not count: it takes no entries,
 /// and is refused later if its version is too old.
 fn command_version<'a>(members: impl Iterator<Item = (bool, &'a Member)>) -> u32 {
-    let active = members.filter(|(votes, member)| *votes || member.folder.is_some());
+    let active = members.filter(|(votes, member)| *votes || member.dir.is_some());
     active.map(|(_, member)| member.command_version).min().unwrap_or_default()
 }
 
 /// The new record of the member `id`, which reports itself as `reported`; `None` if nothing changes. It must know the commands of
 /// `command_version`, which the others may use already.
 pub fn updated_member(id: MemberId, known: &Member, reported: Member, command_version: u32) -> Result<Option<Member>, Refusal> {
-    if known.folder.is_some() && known.folder != reported.folder {
-        return Err(Refusal::OtherFolder(id));
+    if known.dir.is_some() && known.dir != reported.dir {
+        return Err(Refusal::OtherDir(id));
     }
     if reported.command_version < command_version {
         return Err(Refusal::TooOld { known: reported.command_version, needed: command_version });
@@ -232,20 +233,20 @@ mod tests {
     }
 
     #[test]
-    fn a_member_always_registers_with_the_same_folder() {
+    fn a_member_always_registers_with_the_same_directory() {
         let id = MemberId(4);
-        let reported = |folder, zone| Member { folder: Some(folder), ..Member::new("m4", zone, "") };
+        let reported = |dir, zone| Member { dir: Some(dir), ..Member::new("m4", zone, "") };
         let added = Member::new("", "", "m4:2380");
         let recorded = updated_member(id, &added, reported(7, "zone-a"), 0).unwrap().unwrap();
-        assert_eq!(recorded, Member { folder: Some(7), ..Member::new("m4", "zone-a", "m4:2380") });
+        assert_eq!(recorded, Member { dir: Some(7), ..Member::new("m4", "zone-a", "m4:2380") });
         assert_eq!(updated_member(id, &recorded, reported(7, "zone-a"), 0), Ok(None));
         assert_eq!(updated_member(id, &recorded, reported(7, "zone-b"), 0).unwrap().unwrap().zone, "zone-b");
-        assert_eq!(updated_member(id, &recorded, reported(8, "zone-a"), 0), Err(Refusal::OtherFolder(id)));
+        assert_eq!(updated_member(id, &recorded, reported(8, "zone-a"), 0), Err(Refusal::OtherDir(id)));
     }
 
     #[test]
     fn a_command_is_used_once_every_active_member_knows_it() {
-        let member = |folder, command_version| Member { folder, command_version, ..Member::default() };
+        let member = |dir, command_version| Member { dir, command_version, ..Member::default() };
         let cases = [
             (vec![], 0),
             (vec![(true, member(Some(1), 2)), (true, member(Some(2), 3))], 2),

@@ -103,7 +103,7 @@ pub struct LeadershipMonitor {
     pub raft: Raft,
     pub applied: watch::Receiver<Applied>,
     pub announced: watch::Sender<Leadership>,
-    /// A leader without an answer from a quorum for this time no longer counts as the leader.
+    /// A leader without a response from a quorum for this time no longer counts as the leader.
     pub quorum_timeout: Duration,
     pub leader_changes: Counter,
 }

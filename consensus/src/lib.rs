@@ -8,17 +8,17 @@
 //! # Life cycle of a member
 //!
 //! A member of the initial list of a new cluster starts as `Bootstrapping`, one that is added later as `Joining`, and one that
-//! took part before as `Active`. `docs/decisions/007-member-identity.md` explains why data folders have ids.
+//! took part before as `Active`. `docs/decisions/007-member-identity.md` explains why data directories have ids.
 //!
-//! - **Bootstrapping**: waits until all members of the initial list run, records the ids of their data folders, and forms the
+//! - **Bootstrapping**: waits until all members of the initial list run, records the ids of their data directories, and forms the
 //!   group with them.
-//! - **Joining**: registers with the leader until the group has recorded its data folder.
+//! - **Joining**: registers with the leader until the group has recorded its data directory.
 //! - **Active**: votes, takes entries and serves. It registers again every two seconds, to learn whether it was removed.
-//! - **Removed**: ends. The group has removed it, knows it by another data folder, or uses commands that it does not know; or it
-//!   has lost entries that it had acknowledged.
+//! - **Removed**: ends. The group has removed it, knows it by another data directory, or uses commands that it does not know; or
+//!   it has lost entries that it had acknowledged.
 //! - **Invariant**: a member of the initial list that counts the vote or the entries of another one has the id of that one's
-//!   folder on disk.
-//! - **Invariant**: a member that joins later votes and takes entries only when the replicated membership contains its folder.
+//!   directory on disk.
+//! - **Invariant**: a member that joins later votes and takes entries only when the replicated membership contains its directory.
 //!
 //! # Membership changes
 //!
@@ -78,7 +78,7 @@ pub use consensus::Consensus;
 pub use error::ConsensusError;
 pub use group_rules::Refusal;
 pub use leadership::{Leadership, Role};
-pub use member::{FolderIds, LOG_FOLDER, Member, STATE_FOLDER};
+pub use member::{DirIds, LOG_DIR, Member, STATE_DIR};
 pub use membership::{
     restore::{Restore, RestoreError, restore},
     salvage::salvage,

@@ -35,12 +35,12 @@ pub struct PendingProposal {
 
 impl PendingProposal {
     /// Answers the caller, who may no longer wait.
-    pub fn answer(self, outcome: ProposalOutcome) {
+    pub fn respond(self, outcome: ProposalOutcome) {
         let _ = self.outcome.send(outcome);
     }
 
     /// Refuses the command, which has not reached the log.
     pub fn refuse(self, reason: &str) {
-        self.answer(ProposalOutcome::Refused(reason.to_owned()));
+        self.respond(ProposalOutcome::Refused(reason.to_owned()));
     }
 }

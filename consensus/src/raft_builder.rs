@@ -34,7 +34,7 @@ pub async fn build_raft(
     let voters = Some(adapter.voters()).filter(|voters| !voters.is_empty());
     let voters = voters.unwrap_or_else(|| initial_members.keys().copied().collect());
     let raft_config = Arc::new(raft_config(config, &voters)?);
-    let network = NetworkFactory::new(config.member_id, channels.clone(), log.clone(), config.timing.answer_timeout);
+    let network = NetworkFactory::new(config.member_id, channels.clone(), log.clone(), config.timing.response_timeout);
     let membership = network.membership.clone();
     let raft = Raft::build(config.member_id, raft_config, network, log.clone(), adapter)
         .await

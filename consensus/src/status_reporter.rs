@@ -12,7 +12,7 @@ use crate::{
     health::{corruption::alarm::CorruptionRecord, disk_space::DiskSpace, size_limit::SizeLimit},
     leadership::Leadership,
     member::Member,
-    membership::folder::FolderRecord,
+    membership::dir::DirRecord,
     raft::applied::Applied,
     status::{GroupMember, MemberStatus},
 };
@@ -23,7 +23,7 @@ pub struct StatusReporter {
     pub member: Member,
     pub client_urls: Vec<String>,
     pub is_tie_breaker: bool,
-    pub folder: Arc<FolderRecord>,
+    pub dir: Arc<DirRecord>,
     pub corruption: Arc<CorruptionRecord>,
     pub disks: Arc<DiskSpace>,
     pub size_limit: Arc<SizeLimit>,
@@ -79,8 +79,8 @@ impl StatusReporter {
             space,
             own_size_limit_bytes: self.size_limit.own_limit_bytes(),
             is_at_size_limit: self.size_limit.refusal().is_some(),
-            folders: self.folder.ids(),
-            initial_members: self.folder.initial_members.clone(),
+            dirs: self.dir.ids(),
+            initial_members: self.dir.initial_members.clone(),
         }
     }
 }

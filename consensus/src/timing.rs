@@ -18,17 +18,17 @@ pub struct Timing {
     pub connect_timeout: Duration,
     /// How often an idle connection to another member is probed.
     pub keep_alive_interval: Duration,
-    /// The connection is closed if the answer to a probe takes longer.
+    /// The connection is closed if the response to a probe takes longer.
     pub keep_alive_timeout: Duration,
     /// How long a member may take to answer entries, or to receive a chunk of a snapshot. While the leader waits, it can purge
     /// neither its log nor the tables that the snapshot shares.
-    pub answer_timeout: Duration,
-    /// How long the only member of an initial list waits before it forms a group. If it was a member before and has lost its data,
-    /// the others call it meanwhile. None by default.
+    pub response_timeout: Duration,
+    /// How long the only member of an initial list waits before it forms a group. If it was a member before and has lost its
+    /// data, the others call it meanwhile. None by default.
     pub bootstrap_delay: Duration,
     /// How long a request waits for a leader or a quorum before it fails with `Unavailable`.
     pub request_timeout: Duration,
-    /// How long an entry may take to commit before its proposer gets the answer that the outcome is unknown.
+    /// How long an entry may take to commit before its proposer gets the response that the outcome is unknown.
     pub commit_timeout: Duration,
     /// How long history is kept for watches and for reads of older revisions.
     pub history_retention: Duration,
@@ -70,7 +70,7 @@ impl Default for Timing {
             connect_timeout: Duration::from_millis(1000),
             keep_alive_interval: Duration::from_millis(500),
             keep_alive_timeout: Duration::from_millis(1500),
-            answer_timeout: Duration::from_secs(10),
+            response_timeout: Duration::from_secs(10),
             bootstrap_delay: Duration::ZERO,
             request_timeout: Duration::from_secs(5),
             commit_timeout: Duration::from_secs(10),

@@ -1,4 +1,4 @@
-//! The files of the page. They are part of the binary, unless `TRIREME_CONSOLE_BUNDLE` names a folder with others.
+//! The files of the page. They are part of the binary, unless `TRIREME_CONSOLE_BUNDLE` names a directory with others.
 
 use std::{borrow::Cow, env, fs, path::PathBuf};
 
@@ -11,18 +11,18 @@ const ASSETS: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/assets.rs")
 pub enum Bundle {
     Embedded,
     /// For work on the page: a new build needs no new binary.
-    Folder(PathBuf),
+    Directory(PathBuf),
 }
 
 impl Bundle {
     pub fn from_environment() -> Self {
-        env::var_os("TRIREME_CONSOLE_BUNDLE").map_or(Self::Embedded, |folder| Self::Folder(folder.into()))
+        env::var_os("TRIREME_CONSOLE_BUNDLE").map_or(Self::Embedded, |dir| Self::Directory(dir.into()))
     }
 
     pub fn index(&self) -> Option<Cow<'static, str>> {
         match self {
             Self::Embedded => Some(INDEX.into()),
-            Self::Folder(folder) => fs::read_to_string(folder.join("index.html")).ok().map(Cow::Owned),
+            Self::Directory(dir) => fs::read_to_string(dir.join("index.html")).ok().map(Cow::Owned),
         }
     }
 
@@ -30,8 +30,8 @@ impl Bundle {
         let file = format!("{name}.gz");
         match self {
             Self::Embedded => ASSETS.iter().find(|(known, _)| *known == file).map(|(_, bytes)| Bytes::from_static(bytes)),
-            Self::Folder(_) if name.contains('/') => None,
-            Self::Folder(folder) => fs::read(folder.join("assets").join(file)).ok().map(Bytes::from),
+            Self::Directory(_) if name.contains('/') => None,
+            Self::Directory(dir) => fs::read(dir.join("assets").join(file)).ok().map(Bytes::from),
         }
     }
 }

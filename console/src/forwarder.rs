@@ -32,7 +32,7 @@ use url::Url;
 
 /// How often it asks for new masters.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Deserialize)]
 struct PageSettings {
@@ -62,7 +62,7 @@ impl Forwarder {
     }
 
     async fn learn_masters(&self, from: SocketAddr) -> Result<()> {
-        let (_, body) = probe::get(from, &self.anonymous, "/console/api/config", ANSWER_TIMEOUT).await?;
+        let (_, body) = probe::get(from, &self.anonymous, "/console/api/config", RESPONSE_TIMEOUT).await?;
         let settings: PageSettings = serde_json::from_slice(&body).context("the server has no console")?;
         let mut masters = vec![self.configured];
         for url in &settings.masters {

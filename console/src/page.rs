@@ -1,4 +1,4 @@
-//! The answers that anybody gets: the page with its content security policy, its files, and its settings.
+//! The responses that anybody gets: the page with its content security policy, its files, and its settings.
 
 use std::{collections::BTreeMap, io::Read, net::SocketAddr};
 
@@ -22,7 +22,7 @@ pub struct Settings<'a> {
 }
 
 /// `path` is what follows `/console`. Each view has an address, so all unknown ones get the page.
-pub fn answer(bundle: &Bundle, settings: &Settings<'_>, path: &str, accepts_gzip: bool) -> Result<Response<Bytes>, Status> {
+pub fn respond(bundle: &Bundle, settings: &Settings<'_>, path: &str, accepts_gzip: bool) -> Result<Response<Bytes>, Status> {
     let response = Response::builder().header(header::X_CONTENT_TYPE_OPTIONS, "nosniff");
     let response = if let Some(name) = path.strip_prefix("/assets/") {
         let compressed = bundle.compressed_asset(name).ok_or_else(Status::unknown_path)?;
@@ -102,7 +102,7 @@ mod tests {
     fn get(path: &str, accepts_gzip: bool) -> Result<Response<Bytes>, Status> {
         let masters = ["192.0.2.1:6443", "[2001:db8::1]:443"].map(|master| master.parse().unwrap()).to_vec();
         let providers = [("https://id.example.com/realms/a".to_owned(), "console".to_owned())].into();
-        answer(&Bundle::Embedded, &Settings { master: "m1", masters, providers }, path, accepts_gzip)
+        respond(&Bundle::Embedded, &Settings { master: "m1", masters, providers }, path, accepts_gzip)
     }
 
     #[test]

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use trireme_consensus::{Consensus, GroupMember, MemberStatus};
 
 /// A member that takes longer counts as one that does not answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(800);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(800);
 
 #[derive(Serialize)]
 pub struct Group {
@@ -51,8 +51,8 @@ pub async fn report(consensus: &Consensus) -> Group {
 
 async fn ask(consensus: &Consensus, known: &GroupMember) -> Member {
     let (status, disk) = tokio::join!(
-        timeout(ANSWER_TIMEOUT, consensus.peer_status(known.member_id)),
-        timeout(ANSWER_TIMEOUT, consensus.disk_use(known.member_id)),
+        timeout(RESPONSE_TIMEOUT, consensus.peer_status(known.member_id)),
+        timeout(RESPONSE_TIMEOUT, consensus.disk_use(known.member_id)),
     );
     let status = status.ok().and_then(Result::ok);
     let disk = disk.ok().and_then(Result::ok);

@@ -1,4 +1,4 @@
-//! The console of one master: which report needs which rights, and where the other masters are.
+//! The console of one master: which report needs which permissions, and where the other masters are.
 
 use std::{collections::VecDeque, net::SocketAddr, sync::Arc};
 
@@ -201,7 +201,7 @@ impl Console for MasterConsole {
     fn page(&self, view: &ConsoleView, path: &str, accepts_gzip: bool) -> Result<Response<Bytes>, Status> {
         let masters = self.masters.lock().iter().copied().collect();
         let settings = Settings { master: &self.name, masters, providers: view.identity_providers() };
-        page::answer(&self.bundle, &settings, path, accepts_gzip)
+        page::respond(&self.bundle, &settings, path, accepts_gzip)
     }
 
     async fn report(&self, view: &ConsoleView, user: &UserInfo, name: &str) -> Result<Bytes, Status> {

@@ -1,4 +1,4 @@
-//! Writes files atomically, and removes folders that pods and images have written to.
+//! Writes files atomically, and removes directories that pods and images have written to.
 
 use std::{
     fs::{self, File},
@@ -14,8 +14,8 @@ use nix::{
     unistd::{UnlinkatFlags, unlinkat},
 };
 
-const FOLDER: OFlag = OFlag::O_DIRECTORY.union(OFlag::O_NOFOLLOW).union(OFlag::O_CLOEXEC);
-/// Folders are emptied recursively down to this depth, with one open descriptor for each level. Pods may have created deeper
+const DIR: OFlag = OFlag::O_DIRECTORY.union(OFlag::O_NOFOLLOW).union(OFlag::O_CLOEXEC);
+/// Directories are emptied recursively down to this depth, with one open descriptor for each level. Pods may have created deeper
 /// ones.
 const MAX_DEPTH: usize = 32;
 
@@ -35,8 +35,8 @@ pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
     replace(path, |file| file.write_all(bytes).and_then(|()| file.sync_data()))
 }
 
-/// Like [`write_atomically`], but does not wait for the disk: after a crash of the machine, the file may be empty. For facts about
-/// running processes, which such a crash ends too.
+/// Like [`write_atomically`], but does not wait for the disk: after a crash of the machine, the file may be empty. For facts
+/// about running processes, which such a crash ends too.
 ///
 /// # Errors
 /// If the disk fails. The old content stays.
@@ -57,8 +57,8 @@ fn replace(path: &Path, fill: impl FnOnce(&mut File) -> io::Result<()>) -> io::R
     write().inspect_err(|_| drop(fs::remove_file(&temporary)))
 }
 
-/// Removes a file, or a folder with everything in it. Succeeds if nothing is there. Never enters a mount inside the folder, not
-/// even a bind mount of the same disk: it may hold somebody's data.
+/// Removes a file, or a directory with everything in it. Succeeds if nothing is there. Never enters a mount inside the directory,
+/// not even a bind mount of the same disk: it may hold somebody's data.
 ///
 /// # Errors
 /// If something is mounted inside, or the disk fails. What was removed until then stays removed.
@@ -67,7 +67,7 @@ pub fn remove_tree(path: &Path) -> io::Result<()> {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("{} is not a path that can be removed", path.display())));
     };
     let parent = if parent.as_os_str().is_empty() { Path::new(".") } else { parent };
-    let parent = match open(parent, FOLDER.difference(OFlag::O_NOFOLLOW), Mode::empty()) {
+    let parent = match open(parent, DIR.difference(OFlag::O_NOFOLLOW), Mode::empty()) {
         Err(Errno::ENOENT) => return Ok(()),
         opened => opened?,
     };
@@ -77,35 +77,35 @@ pub fn remove_tree(path: &Path) -> io::Result<()> {
         Err(Errno::EISDIR) => {}
         Err(error) => return Err(error.into()),
     }
-    let folder = enter(&parent, name)?;
-    // Each pass moves the folders that are too deep up into this one, for the next pass.
-    while empty(&folder, &folder, 0)? > 0 {}
+    let dir = enter(&parent, name)?;
+    // Each pass moves the directories that are too deep up into this one, for the next pass.
+    while empty(&dir, &dir, 0)? > 0 {}
     Ok(unlinkat(&parent, name, UnlinkatFlags::RemoveDir)?)
 }
 
-/// Empties a folder. Moves the folders that are too deep into `top` and returns their number.
-fn empty(folder: &OwnedFd, top: &OwnedFd, depth: usize) -> io::Result<usize> {
+/// Empties a directory. Moves the directories that are too deep into `top` and returns their number.
+fn empty(dir: &OwnedFd, top: &OwnedFd, depth: usize) -> io::Result<usize> {
     let mut moved = 0;
-    for entry in fs::read_dir(descriptor(folder))? {
+    for entry in fs::read_dir(descriptor(dir))? {
         let name = PathBuf::from(entry?.file_name());
-        match unlinkat(folder, &name, UnlinkatFlags::NoRemoveDir) {
+        match unlinkat(dir, &name, UnlinkatFlags::NoRemoveDir) {
             Ok(()) | Err(Errno::ENOENT) => continue,
             Err(Errno::EISDIR) => {}
             Err(error) => return Err(error.into()),
         }
         if depth == MAX_DEPTH {
-            renameat(folder, &name, top, uuid::Uuid::new_v4().to_string().as_str())?;
+            renameat(dir, &name, top, uuid::Uuid::new_v4().to_string().as_str())?;
             moved += 1;
             continue;
         }
-        moved += empty(&enter(folder, &name)?, top, depth + 1)?;
-        unlinkat(folder, &name, UnlinkatFlags::RemoveDir)?;
+        moved += empty(&enter(dir, &name)?, top, depth + 1)?;
+        unlinkat(dir, &name, UnlinkatFlags::RemoveDir)?;
     }
     Ok(moved)
 }
 
 pub(crate) fn enter(parent: &OwnedFd, name: &Path) -> io::Result<OwnedFd> {
-    openat2(parent, name, OpenHow::new().flags(FOLDER).resolve(ResolveFlag::RESOLVE_NO_XDEV)).map_err(|error| match error {
+    openat2(parent, name, OpenHow::new().flags(DIR).resolve(ResolveFlag::RESOLVE_NO_XDEV)).map_err(|error| match error {
         Errno::EXDEV => {
             let path = fs::read_link(descriptor(parent)).unwrap_or_default().join(name);
             io::Error::new(io::ErrorKind::ResourceBusy, format!("{} was not removed because it is a mount", path.display()))
@@ -161,10 +161,10 @@ mod tests {
         let temporary = tempfile::tempdir().unwrap();
         let tree = temporary.path().join("tree");
         fs::create_dir(&tree).unwrap();
-        let mut folder = open(&tree, FOLDER, Mode::empty()).unwrap();
+        let mut dir = open(&tree, DIR, Mode::empty()).unwrap();
         for _ in 0..2_000 {
-            mkdirat(&folder, "down", Mode::S_IRWXU).unwrap();
-            folder = enter(&folder, Path::new("down")).unwrap();
+            mkdirat(&dir, "down", Mode::S_IRWXU).unwrap();
+            dir = enter(&dir, Path::new("down")).unwrap();
         }
         let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
         setrlimit(Resource::RLIMIT_NOFILE, soft.min(1024), hard).unwrap();

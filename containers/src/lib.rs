@@ -13,7 +13,7 @@
 //!   restarts or loses every master, and the next agent adopts them (`docs/decisions/004-shim-per-pod.md`).
 //! - **Invariant**: nothing of an image runs or is loaded before the container's command, and its links are resolved inside its
 //!   root (`embedded/in_root.rs`).
-//! - **Invariant**: nothing is deleted through a mount. The folders of pods are removed by `files.rs`, which stops at one.
+//! - **Invariant**: nothing is deleted through a mount. The directories of pods are removed by `files.rs`, which stops at one.
 //! - **Invariant**: a client that does not read its stream delays a container for a few seconds at most. Then it is detached.
 
 #![deny(unsafe_code)]

@@ -13,7 +13,7 @@ use nix::{
     sys::stat::Mode,
 };
 
-/// Whether something is mounted on `path`, even a folder of the same disk. Does not read the list of mounts.
+/// Whether something is mounted on `path`, even a directory of the same disk. Does not read the list of mounts.
 ///
 /// # Errors
 /// If the path exists but cannot be reached.
@@ -28,12 +28,12 @@ pub fn is_mount_point(path: &Path) -> io::Result<bool> {
     }
 }
 
-/// Unmounts everything at and under `folder`.
+/// Unmounts everything at and under `dir`.
 ///
 /// # Errors
 /// If the list of mounts cannot be read, or a mount cannot be removed.
-pub fn unmount_under(folder: &Path) -> io::Result<()> {
-    let mut mounts = mounts_under(folder)?;
+pub fn unmount_under(dir: &Path) -> io::Result<()> {
+    let mut mounts = mounts_under(dir)?;
     // The innermost first.
     mounts.sort_by_key(|mounted| std::cmp::Reverse(mounted.components().count()));
     for mounted in mounts {
@@ -46,14 +46,14 @@ pub fn unmount_under(folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// The mount points at and under `folder`.
+/// The mount points at and under `dir`.
 ///
 /// # Errors
 /// If the list of mounts cannot be read.
-pub fn mounts_under(folder: &Path) -> io::Result<Vec<PathBuf>> {
+pub fn mounts_under(dir: &Path) -> io::Result<Vec<PathBuf>> {
     // The list has the source of each sub path, and a pod can give that any name.
     let table = fs::read("/proc/self/mountinfo")?;
-    Ok(mount_points(&String::from_utf8_lossy(&table)).filter(|mounted| mounted.starts_with(folder)).collect())
+    Ok(mount_points(&String::from_utf8_lossy(&table)).filter(|mounted| mounted.starts_with(dir)).collect())
 }
 
 /// Whether the mount that contains `path` passes new mounts on to its copies (mount_namespaces(7)).

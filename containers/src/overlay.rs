@@ -15,8 +15,8 @@ use nix::{
 /// `OVL_MAX_STACK` in the kernel.
 const MAX_LAYERS: usize = 500;
 
-/// Mounts the layers, of which the first is the topmost and none is repeated. `options` go to overlayfs. Changes the current folder for a moment, so the
-/// thread must not share that with others.
+/// Mounts the layers, of which the first is the topmost and none is repeated. `options` go to overlayfs. Changes the current
+/// directory for a moment, so the thread must not share that with others.
 pub fn mount_layers(layers: &[PathBuf], options: &[String], target: &Path, flags: MsFlags) -> io::Result<()> {
     if layers.len() > MAX_LAYERS {
         return Err(io::Error::other(format!(
@@ -25,8 +25,8 @@ pub fn mount_layers(layers: &[PathBuf], options: &[String], target: &Path, flags
         )));
     }
     // All options must fit into one page, so each layer is named by the number of a descriptor.
-    let folders = layers.iter().map(File::open).collect::<io::Result<Vec<File>>>()?;
-    let numbers: Vec<String> = folders.iter().map(|folder| folder.as_raw_fd().to_string()).collect();
+    let dirs = layers.iter().map(File::open).collect::<io::Result<Vec<File>>>()?;
+    let numbers: Vec<String> = dirs.iter().map(|dir| dir.as_raw_fd().to_string()).collect();
     let options = [&[format!("lowerdir={}", numbers.join(":"))], options].concat().join(",");
     let previous = File::open(".")?;
     chdir("/proc/self/fd")?;

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-/// Containers see an empty file or folder there.
+/// Containers see an empty file or directory there.
 const MASKED: [&str; 12] = [
     "/proc/asound",
     "/proc/acpi",

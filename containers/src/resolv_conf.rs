@@ -5,8 +5,8 @@ use std::{fs, io, net::IpAddr, path::Path};
 /// Where systemd-resolved and NetworkManager name the servers that their own one, on the loopback interface, asks.
 const BEHIND_LOCAL_SERVER: [&str; 2] = ["/run/systemd/resolve/resolv.conf", "/run/NetworkManager/no-stub-resolv.conf"];
 
-/// Reads a resolv.conf(5). If it names only a server on the loopback interface, which nothing in another network namespace reaches,
-/// the result is the file with the servers behind that one.
+/// Reads a resolv.conf(5). If it names only a server on the loopback interface, which nothing in another network namespace
+/// reaches, the result is the file with the servers behind that one.
 ///
 /// # Errors
 /// If the file cannot be read.
@@ -24,7 +24,8 @@ fn read_first_usable(path: &Path, others: &[&Path]) -> io::Result<String> {
     Ok(others.find(is_usable).unwrap_or(text))
 }
 
-/// The addresses of the servers in a resolv.conf(5), in its order. Link-local addresses have an interface, such as `fe80::1%eth0`.
+/// The addresses of the servers in a resolv.conf(5), in its order. Link-local addresses have an interface, such as
+/// `fe80::1%eth0`.
 pub fn name_servers(text: &str) -> impl Iterator<Item = (IpAddr, Option<&str>)> {
     let words = text.lines().map(str::split_whitespace);
     let servers = words.filter_map(|mut words| (words.next() == Some("nameserver")).then(|| words.next())?);
@@ -40,8 +41,8 @@ mod tests {
 
     #[test]
     fn servers_on_the_loopback_interface_are_replaced_by_those_behind_them() {
-        let folder = tempfile::tempdir().unwrap();
-        let files = ["own", "behind"].map(|name| folder.path().join(name));
+        let dir = tempfile::tempdir().unwrap();
+        let files = ["own", "behind"].map(|name| dir.path().join(name));
         for (own, behind, expected) in [
             ("nameserver 127.0.0.53\nsearch a\n", "nameserver 192.0.2.1\nsearch a\n", "behind"),
             ("nameserver 127.0.0.53\n", "nameserver 127.0.0.1\n", "own"),
@@ -53,6 +54,6 @@ mod tests {
             let read = read_first_usable(&files[0], &[Path::new("/does/not/exist"), &files[1]]).unwrap();
             assert_eq!(read, if expected == "own" { own } else { behind });
         }
-        assert!(read_first_usable(&folder.path().join("missing"), &[]).is_err());
+        assert!(read_first_usable(&dir.path().join("missing"), &[]).is_err());
     }
 }

@@ -117,13 +117,13 @@ impl Default for ControllersConfig {
     }
 }
 
-/// Makes a client with the rights of a service account in `kube-system`.
+/// Makes a client with the permissions of a service account in `kube-system`.
 pub type AccountClients = Arc<dyn Fn(&str) -> Client + Send + Sync>;
 
 /// What a controller is started with. Cheap to clone.
 #[derive(Clone)]
 pub struct ControllerContext {
-    /// Has the rights of the controller's account.
+    /// Has the permissions of the controller's account.
     pub client: Client,
     /// For work that has another account in Kubernetes.
     pub client_of: AccountClients,

@@ -4,8 +4,8 @@
 //!
 //! Every controller observes the current state, compares it with what objects ask for, and acts. It reacts to the state, not to
 //! single events, and every action can be repeated safely. Decisions are pure functions that are tested with tables of cases, and
-//! `testing::convergence` tests a controller with events in any order, stale caches, and a crash between any two writes. The scheduler and
-//! the controllers share one watch of each kind, and keep only a summary of each pod.
+//! `testing::convergence` tests a controller with events in any order, stale caches, and a crash between any two writes. The
+//! scheduler and the controllers share one watch of each kind, and keep only a summary of each pod.
 //!
 //! Each controller acts as a service account in `kube-system`, with Kubernetes' default role of that name. Informers and events
 //! belong to `system:kube-controller-manager`. A new leader writes missing roles before it starts the loops. A denied loop logs
@@ -15,7 +15,8 @@
 //!   counted when the cache shows that. A CronJob names each Job after its minute, so a retry creates no second one.
 //! - **Invariant**: a claim that is only missing from a cache never causes the release of its volume. The controllers of volumes
 //!   make one write in each pass.
-//! - **Invariant**: a volume of the built-in provisioner with the policy `Delete` exists until its node has removed the folder.
+//! - **Invariant**: a volume of the built-in provisioner with the policy `Delete` exists until its node has removed the
+//!   directory.
 //! - **Invariant**: a volume for one node is not attached to a second one while the first reports it in use, unless that node is
 //!   deleted or out of service.
 //! - **Invariant**: an autoscaler has the condition `ScaledToZero` before it sets its workload to zero.

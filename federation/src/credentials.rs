@@ -10,7 +10,7 @@ use trireme_controlloop::error::message;
 use crate::objects::{MemberSpec, SYSTEM_NAMESPACE};
 
 /// The keys of the Secret, as in Kubernetes' own types of Secrets.
-pub const AUTHORITY: &str = "ca.crt";
+pub const CA: &str = "ca.crt";
 pub const TOKEN: &str = "token";
 const CERTIFICATE: &str = "tls.crt";
 const KEY: &str = "tls.key";
@@ -25,7 +25,8 @@ pub async fn connect(host: &Client, spec: &MemberSpec) -> Result<Client> {
     let encoded = |key: &str| text(key).map(|pem| STANDARD.encode(pem));
     let has_user = data.contains_key(TOKEN) || data.contains_key(CERTIFICATE) && data.contains_key(KEY);
     ensure!(has_user, "the Secret {name} needs the key {TOKEN}, or {CERTIFICATE} and {KEY}");
-    let cluster = json!({ "server": spec.server, "tls-server-name": spec.tls_server_name, "certificate-authority-data": encoded(AUTHORITY) });
+    let cluster =
+        json!({ "server": spec.server, "tls-server-name": spec.tls_server_name, "certificate-authority-data": encoded(CA) });
     let user = json!({ "token": text(TOKEN), "client-certificate-data": encoded(CERTIFICATE), "client-key-data": encoded(KEY) });
     let kubeconfig: Kubeconfig = serde_json::from_value(json!({
         "current-context": "member",

@@ -43,7 +43,7 @@ pub struct Tracker {
     pub health: Health,
     lost_after: Duration,
     back_after: Duration,
-    last_answer: Instant,
+    last_response: Instant,
     last_failure: Instant,
     failures: u32,
 }
@@ -51,11 +51,11 @@ pub struct Tracker {
 impl Tracker {
     /// A new leader starts with the health that the last one has written, and gives the member the whole time.
     pub fn new(health: Health, [lost_after, back_after]: [Duration; 2], now: Instant) -> Self {
-        Self { health, lost_after, back_after, last_answer: now, last_failure: now, failures: 0 }
+        Self { health, lost_after, back_after, last_response: now, last_failure: now, failures: 0 }
     }
 
-    pub fn on_answer(&mut self, now: Instant) {
-        self.last_answer = now;
+    pub fn on_response(&mut self, now: Instant) {
+        self.last_response = now;
         self.failures = 0;
         if self.health != Health::Lost || now - self.last_failure >= self.back_after {
             self.health = Health::Ready;
@@ -66,7 +66,7 @@ impl Tracker {
         self.last_failure = now;
         self.failures = self.failures.saturating_add(1);
         if self.health.takes_objects() && self.failures >= FAILURES_UNTIL_SILENT {
-            self.health = if now - self.last_answer >= self.lost_after { Health::Lost } else { Health::Silent };
+            self.health = if now - self.last_response >= self.lost_after { Health::Lost } else { Health::Silent };
         }
     }
 }
@@ -75,14 +75,14 @@ impl Tracker {
 mod tests {
     use super::*;
 
-    /// One probe each second: `+` is an answer. Returns the first letter of the health after each.
+    /// One probe each second: `+` is a response. Returns the first letter of the health after each.
     fn follow(health: Health, probes: &str) -> String {
         let start = Instant::now();
         let mut tracker = Tracker::new(health, [4, 3].map(Duration::from_secs), start);
         let after = |(probe, second): (char, u64)| {
             let now = start + Duration::from_secs(second);
             if probe == '+' {
-                tracker.on_answer(now)
+                tracker.on_response(now)
             } else {
                 tracker.on_failure(now)
             }

@@ -1,5 +1,5 @@
-//! Registers a cluster as a member, and takes it out again. The member gets an account for the host, so the host needs neither the
-//! administrator's own credentials nor a program that renews them.
+//! Registers a cluster as a member, and takes it out again. The member gets an account for the host, so the host needs neither
+//! the administrator's own credentials nor a program that renews them.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -19,7 +19,7 @@ use kube::{
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 use trireme_controlloop::{
-    conditions, definitions,
+    conditions, crds,
     error::{is_not_found, message},
     meta::{self, annotation},
 };
@@ -28,7 +28,7 @@ use trireme_x509::pem;
 
 use crate::{
     cache::api_of,
-    credentials::{self, AUTHORITY, TOKEN},
+    credentials::{self, CA, TOKEN},
     objects::{MemberCluster, MemberSpec, READY, SYSTEM_NAMESPACE, cluster_id},
     service_objects,
 };
@@ -37,8 +37,8 @@ const FIELD_MANAGER: &str = "trireme-federation-join";
 /// An annotation of a MemberCluster: the id of the cluster that was joined.
 const CLUSTER_ID: &str = "trireme.io/cluster-id";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// For the member's first answer, its token, and the host's first probe.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// For the member's first response, its token, and the host's first probe.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub struct Joining {
     pub name: String,
@@ -79,14 +79,14 @@ pub async fn join(host: &Client, Joining { name, member: config, server, labels 
     let own_url = config.cluster_url.to_string().trim_end_matches('/').to_owned();
     let member = trireme_controlloop::client::kubeconfig::connect(&config).context("cannot use the member's kubeconfig")?;
     let host_id = cluster_id(host).await.context("cannot reach the host cluster")?;
-    let member_id = timeout(PATIENCE, cluster_id(&member)).await.map_err(anyhow::Error::from).and_then(|id| Ok(id?));
+    let member_id = timeout(JOIN_TIMEOUT, cluster_id(&member)).await.map_err(anyhow::Error::from).and_then(|id| Ok(id?));
     let member_id = member_id.with_context(|| format!("cannot reach {own_url}"))?;
     ensure!(member_id != host_id, "that is the host, which cannot be a member");
     let account = account_name(&host_id);
     let previous = find_own_registration(host, &name, (&member, &member_id), &account).await?;
 
     let token = create_account(&member, &account).await.context("in the member")?;
-    definitions::create_missing(host, service_objects::DEFINITIONS).await?;
+    crds::create_missing(host, service_objects::CRDS).await?;
     // Placements select members by their labels, and delete the copies in those that they no longer select.
     let labels = match &previous {
         Some(previous) if labels.is_empty() => previous.metadata.labels.clone().unwrap_or_default(),
@@ -101,8 +101,8 @@ pub async fn join(host: &Client, Joining { name, member: config, server, labels 
     };
     let spec = json!({ "server": server, "secretName": secret_name_of(&name), "tlsServerName": config.tls_server_name });
     let mut credentials = json!({ TOKEN: STANDARD.encode(token) });
-    if let Some(authorities) = &config.root_cert {
-        credentials[AUTHORITY] = json!(STANDARD.encode(authorities.iter().map(|der| as_pem(der)).collect::<String>()));
+    if let Some(ca_bundle) = &config.root_cert {
+        credentials[CA] = json!(STANDARD.encode(ca_bundle.iter().map(|der| as_pem(der)).collect::<String>()));
     }
     let registration = Registration { name: name.clone(), member_id, labels, spec, credentials: Some(credentials) };
     registration.write(host).await?;
@@ -181,7 +181,7 @@ async fn find_own_registration(
 
 /// A host that has just started defines the kind within moments.
 async fn list_members(host: &Client) -> Result<Vec<MemberCluster>> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + JOIN_TIMEOUT;
     loop {
         match Api::<MemberCluster>::all(host.clone()).list(&ListParams::default()).await {
             Ok(members) => return Ok(members.items),
@@ -210,11 +210,11 @@ fn is_ready(cluster: &MemberCluster) -> bool {
     conditions::find(&cluster.status.conditions, READY).is_some_and(|ready| ready.status == "True")
 }
 
-/// `working` is the registration with which the member was ready before it got a new URL. It is restored at the first failure, long
-/// before the member would count as lost.
+/// `working` is the registration with which the member was ready before it got a new URL. It is restored at the first failure,
+/// long before the member would count as lost.
 async fn wait_until_reached(host: &Client, name: &str, working: Option<Registration>) -> Result<()> {
     let clusters: Api<MemberCluster> = Api::all(host.clone());
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + JOIN_TIMEOUT;
     loop {
         let cluster = clusters.get(name).await?;
         let is_probed = cluster.status.observed_generation.is_none_or(|observed| Some(observed) == cluster.metadata.generation);
@@ -254,7 +254,7 @@ async fn create_account(member: &Client, account: &str) -> Result<Vec<u8>> {
     let annotations = json!({ "kubernetes.io/service-account.name": account });
     let metadata = json!({ "namespace": SYSTEM_NAMESPACE, "name": account, "annotations": annotations });
     apply::<Secret>(member, json!({ "metadata": metadata, "type": "kubernetes.io/service-account-token" })).await?;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + JOIN_TIMEOUT;
     loop {
         if let Some(token) = read_token(member, account).await? {
             return Ok(token);
@@ -289,7 +289,7 @@ pub async fn leave(host: &Client, name: &str) -> Result<Option<String>> {
             _ => anyhow::Ok(()),
         }
     };
-    let is_revoked = matches!(timeout(PATIENCE, revoking).await, Ok(Ok(())));
+    let is_revoked = matches!(timeout(JOIN_TIMEOUT, revoking).await, Ok(Ok(())));
     Ok((!is_revoked)
         .then(|| format!("kubectl delete --namespace {SYSTEM_NAMESPACE} clusterrolebinding,serviceaccount {account}")))
 }

@@ -10,7 +10,8 @@
 //! | `member::copies` | makes the copies in one member equal to the plans | `writer` |
 //! | `services` | imports the exported Services of all members into one | `services::plan` |
 //!
-//! - **Invariant**: an object in a member is changed or deleted only if it has the marks that `writer` gave it when it was created.
+//! - **Invariant**: an object in a member is changed or deleted only if it has the marks that `writer` gave it when it was
+//!   created.
 //! - **Invariant**: a copy is deleted only when a plan says so. What is unknown, unlisted or invalid has no plan.
 //! - **Invariant**: no change of Placements or members deletes a copy that has data, or that takes data with it.
 //! - **Invariant**: each member has its own connections, queues and workers, so it holds up no other.
@@ -40,7 +41,7 @@ use std::{sync::Arc, time::Duration};
 use futures::future::BoxFuture;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
-use trireme_controlloop::{RecorderSink, definitions};
+use trireme_controlloop::{RecorderSink, crds};
 
 use self::state::Federation;
 pub use self::state::FederationConfig;
@@ -62,7 +63,7 @@ async fn run_loops(config: FederationConfig, shutdown: CancellationToken) {
     let loops = async {
         // The controllers of workloads wait for this.
         host::placements::publish_first_selection(&config).await;
-        definitions::install(&config.client, objects::DEFINITIONS).await;
+        crds::install(&config.client, objects::CRDS).await;
         let id = loop {
             match objects::cluster_id(&config.shared_client).await {
                 Ok(id) => break id,

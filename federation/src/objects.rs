@@ -1,4 +1,4 @@
-//! The kinds `MemberCluster` and `Placement`. Their schemas are in `definitions.yaml`.
+//! The kinds `MemberCluster` and `Placement`. Their schemas are in `crds.yaml`.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use trireme_controlloop::{custom_kind, discovery::group_of};
 
-pub const DEFINITIONS: &str = include_str!("definitions.yaml");
+pub const CRDS: &str = include_str!("crds.yaml");
 /// Has the credentials of members in the host, and the federation's account in each member.
 pub const SYSTEM_NAMESPACE: &str = "kube-system";
 pub const READY: &str = "Ready";

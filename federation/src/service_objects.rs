@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use trireme_controlloop::custom_kind;
 
-pub const DEFINITIONS: &str = include_str!("services/definitions.yaml");
+pub const CRDS: &str = include_str!("services/crds.yaml");
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]

@@ -36,10 +36,10 @@ use crate::{
 const COPY_LABEL: &str = "trireme.io/federation";
 const IMPORT_LABEL: &str = "trireme.io/imported-by";
 /// How long decisions wait for the first lists of a member that answers.
-pub const LIST_PATIENCE: Duration = Duration::from_secs(10);
+pub const INITIAL_LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub struct FederationConfig {
-    /// Has the rights of the loops' own account.
+    /// Has the permissions of the loops' own account.
     pub client: Client,
     /// Has those of `system:kube-controller-manager`. It lists objects, reads Secrets and writes events.
     pub shared_client: Client,
@@ -187,13 +187,14 @@ impl Member {
         let cache = session.as_ref().and_then(|session| session.cache(&key.kind));
         match session.zip(cache) {
             Some((session, cache)) => session.copy_in(&cache, key).map_or(Found::Absent, Found::Present),
-            None if self.health().takes_objects() && self.since.lock().elapsed() < LIST_PATIENCE => Found::Soon,
+            None if self.health().takes_objects() && self.since.lock().elapsed() < INITIAL_LIST_TIMEOUT => Found::Soon,
             None => Found::Unknown,
         }
     }
 }
 
-/// The connection to a member, and what is cached of it. A member that has failed to answer gets a new one, as its watches may hang.
+/// The connection to a member, and what is cached of it. A member that has failed to answer gets a new one, as its watches may
+/// hang.
 pub struct Session {
     pub member: String,
     pub client: Client,

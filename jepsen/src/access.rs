@@ -9,7 +9,7 @@ use tower::service_fn;
 use trireme_transport::tcp::TcpConnection;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A connection is closed after this time without an answer, because a partition drops packets silently.
+/// A connection is closed after this time without a response, because a partition drops packets silently.
 const KEEP_ALIVE_PERIOD: Duration = Duration::from_secs(1);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -21,10 +21,10 @@ pub struct Access {
     tls: Option<ClientTlsConfig>,
 }
 
-/// PEM files: a client certificate with its key, and the authority that signed the servers' certificates.
+/// PEM files: a client certificate with its key, and the CA that signed the servers' certificates.
 #[derive(Clone, Copy, Debug)]
 pub struct Files<'a> {
-    pub authority: &'a Path,
+    pub ca: &'a Path,
     /// `None`: the client sends no certificate.
     pub identity: Option<(&'a Path, &'a Path)>,
 }
@@ -53,21 +53,21 @@ impl Access {
     pub fn with_tls(endpoints: Vec<String>, files: Files<'_>) -> Result<Self> {
         // This fails if another part of the process has already installed it.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let authority = Certificate::from_pem(read(files.authority)?);
-        let mut tls = ClientTlsConfig::new().ca_certificate(authority).domain_name("localhost");
+        let ca = Certificate::from_pem(read(files.ca)?);
+        let mut tls = ClientTlsConfig::new().ca_certificate(ca).domain_name("localhost");
         if let Some((certificate, key)) = files.identity {
             tls = tls.identity(Identity::from_pem(read(certificate)?, read(key)?));
         }
         Ok(Self { endpoints, tls: Some(tls) })
     }
 
-    /// Access as the administrator to members whose certificates are in the folder `pki`.
+    /// Access as the administrator to members whose certificates are in the directory `pki`.
     ///
     /// # Errors
     /// When a file cannot be read.
     pub fn of_administrator(endpoints: Vec<String>, pki: &Path) -> Result<Self> {
-        let [authority, certificate, key] = ["ca.crt", "admin.crt", "admin.key"].map(|name| pki.join(name));
-        Self::with_tls(endpoints, Files { authority: &authority, identity: Some((&certificate, &key)) })
+        let [ca, certificate, key] = ["ca.crt", "admin.crt", "admin.key"].map(|name| pki.join(name));
+        Self::with_tls(endpoints, Files { ca: &ca, identity: Some((&certificate, &key)) })
     }
 
     fn endpoint(&self, number: usize) -> Result<Endpoint, tonic::transport::Error> {

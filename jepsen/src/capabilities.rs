@@ -37,10 +37,8 @@ impl Capabilities {
             Requirement::Simulator => Some("it needs `trireme-jepsen simulate`"),
             _ if !self.is_ours => Some("the members were not started by this program"),
             Requirement::Processes => None,
-            Requirement::DataFolders | Requirement::Tracing if self.store == Store::Etcd => {
-                Some("it is made for Trireme's files")
-            }
-            Requirement::DataFolders => None,
+            Requirement::DataDirs | Requirement::Tracing if self.store == Store::Etcd => Some("it is made for Trireme's files"),
+            Requirement::DataDirs => None,
             Requirement::Tracing if self.is_root && self.has_strace => None,
             Requirement::Tracing => Some("it needs root and the package strace"),
             Requirement::Disks if self.store == Store::Etcd => Some("members of etcd exit when their disk is full"),

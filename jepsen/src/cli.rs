@@ -75,8 +75,8 @@ enum Profile {
 struct RunArgs {
     #[arg(long, value_enum, default_value_t = Profile::Smoke)]
     profile: Profile,
-    /// How long faults are injected: `90s`, `30m`, `8h`. A run with fewer than 1,000 acknowledged operations adds up to four rounds
-    /// [default: depends on the profile].
+    /// How long faults are injected: `90s`, `30m`, `8h`. A run with fewer than 1,000 acknowledged operations adds up to four
+    /// rounds [default: depends on the profile].
     #[arg(long, value_parser = parse_time, required_if_eq("profile", "soak"))]
     time: Option<Duration>,
     /// Seed for the choice of faults and requests. The same seed repeats a run as far as timing allows [default: random].
@@ -190,9 +190,9 @@ impl RunArgs {
         let endpoints = self.endpoints.clone();
         match &self.cacert {
             None => Ok(Access::plain(endpoints)),
-            Some(authority) => {
+            Some(ca) => {
                 let identity = self.cert.as_deref().zip(self.key.as_deref());
-                Access::with_tls(endpoints, Files { authority, identity })
+                Access::with_tls(endpoints, Files { ca, identity })
             }
         }
     }

@@ -172,9 +172,10 @@ impl Client {
     pub async fn keep_alive(&self, lease: i64) -> Response<bool> {
         let asked = async {
             let request = futures::stream::iter([LeaseKeepAliveRequest { id: lease }]);
-            let mut answers = self.leases().lease_keep_alive(request).await?.into_inner();
-            let answer = answers.message().await?.ok_or_else(|| Status::unavailable("the stream ended without a response"))?;
-            Ok(tonic::Response::new(answer.ttl > 0))
+            let mut responses = self.leases().lease_keep_alive(request).await?.into_inner();
+            let response =
+                responses.message().await?.ok_or_else(|| Status::unavailable("the stream ended without a response"))?;
+            Ok(tonic::Response::new(response.ttl > 0))
         };
         self.limited(asked).await
     }

@@ -63,7 +63,8 @@ impl CrashTest {
     /// Kills a master at `point`, restarts it, and checks the data.
     ///
     /// # Errors
-    /// When the victim does not die at the fail point, a member does not recover, or the data contradicts the answers to clients.
+    /// When the victim does not die at the fail point, a member does not recover, or the data contradicts the responses to
+    /// clients.
     pub async fn crash(&mut self, point: &FailPoint, role: Role) -> Result<CrashReport> {
         for _ in 0..MAX_ATTEMPTS {
             if let Some(report) = self.attempt(point, role).await? {
@@ -124,7 +125,7 @@ impl CrashTest {
     /// Checks all writes of all crashes.
     ///
     /// # Errors
-    /// When the data contradicts the answers to clients.
+    /// When the data contradicts the responses to clients.
     pub async fn check_all(&self) -> Result<()> {
         self.check(&self.histories).await
     }
@@ -222,8 +223,8 @@ impl CrashTest {
         let write = tokio::spawn(async move { isolated.put_all(vec![(key, String::new())]).await });
         // It may already have stopped appending for lack of a quorum. If it then has nothing to delete, the caller tries again.
         self.wait_for_death("log/append/after", Role::Leader, leader).await?;
-        let answer = write.await?;
-        ensure!(answer.is_err(), "one of three members has acknowledged a write");
+        let response = write.await?;
+        ensure!(response.is_err(), "one of three members has acknowledged a write");
         // Pause the writers, so that the log still contains all entries that the victim misses, and it needs no snapshot.
         writers.pause();
         for follower in followers {
@@ -258,7 +259,7 @@ impl CrashTest {
         }
     }
 
-    /// Checks that all members have the same data at one revision, and that it agrees with the answers to clients in these
+    /// Checks that all members have the same data at one revision, and that it agrees with the responses to clients in these
     /// histories. Each history comes with the prefix of its keys.
     async fn check(&self, histories: &[(String, Vec<Write>)]) -> Result<()> {
         let cluster = &self.cluster;
@@ -318,7 +319,7 @@ async fn grow_log(cluster: &Cluster, member: usize) -> Result<()> {
     .await
 }
 
-/// Arms a fail point, and then repeats a request until the victim is dead, or until a timeout. Ignores the answers, which may
+/// Arms a fail point, and then repeats a request until the victim is dead, or until a timeout. Ignores the responses, which may
 /// never come.
 async fn arm_and_repeat<T, F: Future<Output = Result<T, Status>>>(
     victim: &Process,

@@ -83,7 +83,7 @@ pub enum Fault {
 
 /// Which members or nodes a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Target {
+pub enum FaultTarget {
     Leader,
     /// Any one member.
     Minority,
@@ -105,8 +105,8 @@ pub enum Requirement {
     Clocks,
     /// Disks that can be filled, which needs root.
     Disks,
-    /// Trireme's data folders.
-    DataFolders,
+    /// Trireme's data directories.
+    DataDirs,
     /// System calls that can be made to fail, which needs root and the package strace.
     Tracing,
     /// Node agents in their own network namespaces.
@@ -134,7 +134,7 @@ impl Fault {
             Self::ClockJump => Requirement::Clocks,
             Self::FullDisk => Requirement::Disks,
             Self::TornWrite | Self::FlipLog | Self::FlipState | Self::FlipSnapshot | Self::EmptyDisk | Self::OldDisk => {
-                Requirement::DataFolders
+                Requirement::DataDirs
             }
             Self::FailingSync => Requirement::Tracing,
             Self::CutOffNodes | Self::ZonePartition | Self::OneWayZonePartition | Self::PartialZonePartition => {
@@ -159,7 +159,7 @@ impl Fault {
 
     /// Such a fault runs alone, in a sound cluster. Beside another one, it could cost a majority its data.
     pub fn damages_data(self) -> bool {
-        matches!(self.requirement(), Requirement::DataFolders | Requirement::Tracing)
+        matches!(self.requirement(), Requirement::DataDirs | Requirement::Tracing)
     }
 
     pub fn partitions_zones(self) -> bool {
@@ -173,8 +173,8 @@ impl Fault {
     }
 
     /// The possible choices of victims. One that is listed twice is twice as likely.
-    pub fn targets(self) -> &'static [Target] {
-        use Target::{All, Leader, Majority, Minority, Nodes, Zone};
+    pub fn targets(self) -> &'static [FaultTarget] {
+        use FaultTarget::{All, Leader, Majority, Minority, Nodes, Zone};
         match self {
             Self::Kill | Self::Pause => &[Leader, Leader, Minority, Majority, Zone, All],
             Self::CutOff => &[Leader, Leader, Minority, Majority, Zone],

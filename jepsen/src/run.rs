@@ -29,7 +29,7 @@ use crate::{
     nemeses,
     nemeses::{
         FaultContext,
-        schedule::{Schedule, Step},
+        schedule::{Schedule, ScheduledFault},
     },
     report::Report,
     wait::within,
@@ -118,7 +118,7 @@ pub async fn run(config: &RunConfig, cluster: Cluster, interrupt: CancellationTo
     Ok(report)
 }
 
-/// Copies the logs of all processes to the folder of the history.
+/// Copies the logs of all processes to the directory of the history.
 fn copy_logs(cluster: &Cluster, history: &Path) {
     let members = cluster.members.iter().chain([&cluster.spare]).map(|member| &member.process);
     for process in members.chain(cluster.nodes.iter().map(|node| &node.process)).filter(|process| process.log().exists()) {
@@ -135,7 +135,7 @@ async fn round(
     cluster: &Arc<Cluster>,
     history: &HistoryWriter,
     number: u64,
-    steps: Vec<Step>,
+    steps: Vec<ScheduledFault>,
 ) -> Result<Vec<Finding>> {
     let namespace = format!("round-{number}");
     let prefix = format!("{namespace}/");
@@ -196,8 +196,8 @@ async fn round(
     Ok(findings)
 }
 
-/// A master compacts the history only after it has run for five minutes, and the faults restart every master sooner. Without this, the
-/// state grows until a member's disk cannot hold a snapshot beside it.
+/// A master compacts the history only after it has run for five minutes, and the faults restart every master sooner. Without
+/// this, the state grows until a member's disk cannot hold a snapshot beside it.
 async fn compact_earlier_rounds(cluster: &Cluster, first_revision: i64) {
     if cluster.software != Software::Elsewhere {
         // This fails if a fault has compacted further already. After any other failure, the next round covers it.
@@ -230,7 +230,7 @@ fn start(workloads: &[Workload], round: &Round, cluster: &Arc<Cluster>) -> JoinS
 }
 
 /// Injects the faults, each at its time. Returns when all are over and the length of the round has passed.
-async fn inject_faults(context: &FaultContext, steps: Vec<Step>, length: Duration) {
+async fn inject_faults(context: &FaultContext, steps: Vec<ScheduledFault>, length: Duration) {
     let began = Instant::now();
     let mut faults = JoinSet::new();
     for step in steps {

@@ -11,10 +11,10 @@ use std::{
 use trireme_containers::{files::write_unsynced, network::NetworkError};
 use trireme_primitives::ip_cidr::IpCidr;
 
-/// The only user of its folder.
+/// The only user of its directory.
 #[derive(Debug)]
 pub struct AddressAllocator {
-    folder: PathBuf,
+    dir: PathBuf,
     owners: BTreeMap<IpAddr, String>,
     /// The last allocated address of each range.
     last: BTreeMap<IpCidr, IpAddr>,
@@ -25,19 +25,19 @@ pub struct AddressAllocator {
 const RESERVED: u128 = 2;
 
 impl AddressAllocator {
-    pub fn open(folder: PathBuf) -> Result<AddressAllocator, NetworkError> {
+    pub fn open(dir: PathBuf) -> Result<AddressAllocator, NetworkError> {
         let mut owners = BTreeMap::new();
         let mut read = || -> io::Result<()> {
-            fs::create_dir_all(&folder)?;
-            for entry in fs::read_dir(&folder)? {
+            fs::create_dir_all(&dir)?;
+            for entry in fs::read_dir(&dir)? {
                 let entry = entry?;
                 let Some(address) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else { continue };
                 owners.insert(address, fs::read_to_string(entry.path())?);
             }
             Ok(())
         };
-        read().map_err(NetworkError::io(format!("cannot read {}", folder.display())))?;
-        Ok(AddressAllocator { folder, owners, last: BTreeMap::new() })
+        read().map_err(NetworkError::io(format!("cannot read {}", dir.display())))?;
+        Ok(AddressAllocator { dir, owners, last: BTreeMap::new() })
     }
 
     /// All allocated addresses, with the sandboxes that have them.
@@ -65,7 +65,7 @@ impl AddressAllocator {
             if self.owners.contains_key(&address) {
                 continue;
             }
-            let path = self.folder.join(address.to_string());
+            let path = self.dir.join(address.to_string());
             // If a crash of the machine leaves the file empty, `retain` frees the address.
             write_unsynced(&path, sandbox_id.as_bytes()).map_err(NetworkError::io(format!("cannot write {}", path.display())))?;
             self.owners.insert(address, sandbox_id.to_owned());
@@ -88,7 +88,7 @@ impl AddressAllocator {
     fn free_where(&mut self, is_free: impl Fn(&str) -> bool) -> Result<(), NetworkError> {
         let freed: Vec<IpAddr> = self.owners.iter().filter(|(_, owner)| is_free(owner)).map(|(address, _)| *address).collect();
         for address in freed {
-            let path = self.folder.join(address.to_string());
+            let path = self.dir.join(address.to_string());
             match fs::remove_file(&path) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
                     return Err(NetworkError::io(format!("cannot remove {}", path.display()))(error));
@@ -111,44 +111,44 @@ mod tests {
 
     #[test]
     fn addresses_are_not_reused_at_once_and_survive_a_restart() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let range: IpCidr = "10.0.0.0/29".parse().unwrap();
-        let mut allocator = AddressAllocator::open(folder.path().to_owned()).unwrap();
+        let mut allocator = AddressAllocator::open(dir.path().to_owned()).unwrap();
         assert_eq!(allocator.allocate(range, "a").unwrap(), address("10.0.0.2"));
         assert_eq!(allocator.allocate(range, "b").unwrap(), address("10.0.0.3"));
         assert_eq!(allocator.allocate(range, "a").unwrap(), address("10.0.0.2"), "asking again gives the same");
         allocator.free("a").unwrap();
         assert_eq!(allocator.allocate(range, "c").unwrap(), address("10.0.0.4"), "not the one just freed");
 
-        let mut allocator = AddressAllocator::open(folder.path().to_owned()).unwrap();
+        let mut allocator = AddressAllocator::open(dir.path().to_owned()).unwrap();
         assert_eq!(allocator.allocate(range, "b").unwrap(), address("10.0.0.3"));
         for id in ["d", "e", "f"] {
             allocator.allocate(range, id).unwrap();
         }
         assert!(matches!(allocator.allocate(range, "g"), Err(NetworkError::Exhausted(_))));
         allocator.retain(&BTreeSet::from(["b".to_owned(), "c".to_owned()])).unwrap();
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 2);
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
         allocator.allocate(range, "g").unwrap();
     }
 
     #[test]
     fn an_address_with_an_unfinished_file_is_free() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let range: IpCidr = "10.0.0.0/29".parse().unwrap();
-        let mut allocator = AddressAllocator::open(folder.path().to_owned()).unwrap();
-        fs::write(folder.path().join("10.0.0.2"), "").unwrap();
+        let mut allocator = AddressAllocator::open(dir.path().to_owned()).unwrap();
+        fs::write(dir.path().join("10.0.0.2"), "").unwrap();
         assert_eq!(allocator.allocate(range, "a").unwrap(), address("10.0.0.2"));
-        assert_eq!(fs::read_to_string(folder.path().join("10.0.0.2")).unwrap(), "a");
+        assert_eq!(fs::read_to_string(dir.path().join("10.0.0.2")).unwrap(), "a");
     }
 
     #[test]
     fn a_sandbox_has_an_address_of_each_range() {
-        let folder = tempfile::tempdir().unwrap();
-        let mut allocator = AddressAllocator::open(folder.path().to_owned()).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let mut allocator = AddressAllocator::open(dir.path().to_owned()).unwrap();
         for range in ["fd00:244::/64", "10.0.0.0/24"] {
             allocator.allocate(range.parse().unwrap(), "a").unwrap();
         }
-        let mut allocator = AddressAllocator::open(folder.path().to_owned()).unwrap();
+        let mut allocator = AddressAllocator::open(dir.path().to_owned()).unwrap();
         assert_eq!(allocator.addresses("a"), [address("10.0.0.2"), address("fd00:244::2")]);
         allocator.free("a").unwrap();
         assert_eq!(allocator.addresses("a"), [""; 0].map(address));
@@ -156,9 +156,9 @@ mod tests {
 
     #[test]
     fn the_first_two_and_the_broadcast_addresses_are_never_allocated() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let range: IpCidr = "192.168.7.0/28".parse().unwrap();
-        let mut allocator = AddressAllocator::open(folder.path().to_owned()).unwrap();
+        let mut allocator = AddressAllocator::open(dir.path().to_owned()).unwrap();
         let mut given = BTreeSet::new();
         while let Ok(address) = allocator.allocate(range, &format!("s{}", given.len())) {
             assert!(given.insert(address), "{address} was given twice");

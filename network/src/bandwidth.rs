@@ -76,9 +76,9 @@ async fn add_bucket(handle: &Handle, interface: &Interface, bits_per_second: u64
     qdisc.attributes = vec![TcAttribute::Kind("tbf".to_owned()), TcAttribute::Other(options)];
     let mut request = NetlinkMessage::from(RouteNetlinkMessage::NewQueueDiscipline(qdisc));
     request.header.flags = NLM_F_REQUEST | NLM_F_ACK | NLM_F_CREATE | NLM_F_REPLACE;
-    let mut answers = handle.clone().request(request)?;
-    while let Some(answer) = answers.next().await {
-        if let NetlinkPayload::Error(error) = answer.payload
+    let mut responses = handle.clone().request(request)?;
+    while let Some(response) = responses.next().await {
+        if let NetlinkPayload::Error(error) = response.payload
             && error.code.is_some()
         {
             return Err(Error::NetlinkError(error));

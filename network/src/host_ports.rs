@@ -1,8 +1,8 @@
 //! Forwards ports of the node to pods (`containers[].ports[].hostPort`), with nftables.
 //!
 //! The forwarded ports are on disk, one file for each sandbox. All nftables rules are always generated from these files, in one
-//! transaction. So they are the same after a restart, and no rule outlives its pod. They only change the destination: pods see the
-//! client's address, except where it could not be answered (`packet_rules.rs`).
+//! transaction. So they are the same after a restart, and no rule outlives its pod. They only change the destination: pods see
+//! the client's address, except where it could not be answered (`packet_rules.rs`).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,16 +31,16 @@ struct ForwardedPort {
 /// The forwarded ports of all sandboxes.
 #[derive(Debug)]
 pub struct HostPorts {
-    folder: PathBuf,
+    dir: PathBuf,
     ports: BTreeMap<String, Vec<ForwardedPort>>,
 }
 
 impl HostPorts {
-    pub fn open(folder: PathBuf) -> Result<HostPorts, NetworkError> {
+    pub fn open(dir: PathBuf) -> Result<HostPorts, NetworkError> {
         let mut ports = BTreeMap::new();
         let mut read = || -> io::Result<()> {
-            fs::create_dir_all(&folder)?;
-            for entry in fs::read_dir(&folder)? {
+            fs::create_dir_all(&dir)?;
+            for entry in fs::read_dir(&dir)? {
                 let entry = entry?;
                 let name = entry.file_name().to_string_lossy().into_owned();
                 // Files that start with a dot are unfinished.
@@ -50,8 +50,8 @@ impl HostPorts {
             }
             Ok(())
         };
-        read().map_err(NetworkError::io(format!("cannot read {}", folder.display())))?;
-        Ok(HostPorts { folder, ports })
+        read().map_err(NetworkError::io(format!("cannot read {}", dir.display())))?;
+        Ok(HostPorts { dir, ports })
     }
 
     /// Replaces the nftables rules by the current ones. A missing `nft` is no error if there are no ports.
@@ -85,7 +85,7 @@ impl HostPorts {
                 return Err(NetworkError::Invalid(format!("host port {port}/{protocol} is already forwarded to another pod")));
             }
         }
-        let path = self.folder.join(sandbox_id);
+        let path = self.dir.join(sandbox_id);
         let bytes = serde_json::to_vec(&ports).map_err(io::Error::from);
         let written = bytes.and_then(|bytes| write_atomically(&path, &bytes));
         written.map_err(NetworkError::io(format!("cannot write {}", path.display())))?;
@@ -118,7 +118,7 @@ impl HostPorts {
             tracing::debug!("nft is not installed: there are no rules to remove");
         }
         for id in gone {
-            let path = self.folder.join(&id);
+            let path = self.dir.join(&id);
             match fs::remove_file(&path) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
                     return Err(NetworkError::io(format!("cannot remove {}", path.display()))(error));

@@ -1,6 +1,7 @@
 //! Connects pods to the network: the interface and address of each pod, the routes between nodes, the addresses of Services
 //! ([`services`], [`load_balancer`]), the cluster's DNS ([`dns`]), network policies ([`policy`]), encryption between nodes
-//! ([`encryption`]), and the probes that keep traffic away from lost machines ([`reachability`]). It also carries out each [`drill`].
+//! ([`encryption`]), and the probes that keep traffic away from lost machines ([`reachability`]). It also carries out each
+//! [`drill`].
 //!
 //! This crate owns the network configuration in this node's kernel: links, routes and nftables rules. It has two implementations
 //! of [`trireme_containers::network::PodNetwork`]: the built-in [`NodeNetwork`], and [`CniNetwork`], which runs CNI plugins. It
@@ -12,7 +13,7 @@
 //! between its own pods too. `topology` decides how it reaches the pods of other nodes. Everything compares what the kernel has
 //! with what it should have, and changes only the difference. CNI plugins can replace this network.
 //!
-//! - **Invariant**: traffic inside the cluster keeps its source address, except where the answer would not come back.
+//! - **Invariant**: traffic inside the cluster keeps its source address, except where the response would not come back.
 //! - **Invariant**: a pod cannot send from an address that is not its own.
 //! - **Invariant**: no container of a pod runs before the network policies that are older than the pod are in force for it.
 //! - **Invariant**: an agent that restarts changes no interface, route or rule that is already right.

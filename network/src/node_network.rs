@@ -38,7 +38,7 @@ use super::{
     pod_link::{self, VETH_PREFIX},
     policy::{Enforcer, Gate, PolicyConfig},
     public_key::PublicKey,
-    routes::{self, Route, Target},
+    routes::{self, NextHop, Route},
     services::{Serving, end_stale_flows},
     topology::Topology,
     tunnel::{self, TUNNEL_INTERFACE},
@@ -54,7 +54,7 @@ const FORWARDED: [&str; 3] = ["-i trv+", "-o trv+", "-m conntrack --ctstate DNAT
 /// How the node's network is set up.
 #[derive(Clone, Debug)]
 pub struct NetworkConfig {
-    /// Where the allocated addresses and host ports are stored. No other node may use this folder.
+    /// Where the allocated addresses and host ports are stored. No other node may use this directory.
     pub state_dir: PathBuf,
     /// The node's address, which its own processes use to reach pods.
     pub node_address: IpAddr,
@@ -176,8 +176,8 @@ impl NodeNetwork {
         self.configure(&mut state).await
     }
 
-    /// Restores what other programs have removed, for example the routes when systemd-networkd starts, or the rules when a firewall
-    /// does.
+    /// Restores what other programs have removed, for example the routes when systemd-networkd starts, or the rules when a
+    /// firewall does.
     pub async fn repair(&self) -> Result<(), NetworkError> {
         let mut state = self.state.lock().await;
         if state.packet_rules.is_some() && !packet_rules::exist().await {
@@ -222,7 +222,7 @@ impl NodeNetwork {
         let has_tunnel = tunnel.is_some() || self.encryption.is_some();
         let tunnelled = state.ranges.iter().copied().filter(|_| has_tunnel).collect();
         tunnel::set_rules(handle, &tunnelled).await?;
-        wanted.extend(state.ranges.iter().map(|range| Route::new(*range, Target::Nowhere, None)));
+        wanted.extend(state.ranges.iter().map(|range| Route::new(*range, NextHop::Nowhere, None)));
         wanted.extend(uplink.routes_without_default(handle, &state.service_ranges).await?);
         let interfaces = interfaces::list(handle).await?;
         wanted.extend(state.allocator.owners().iter().filter_map(|(address, sandbox_id)| {
@@ -433,7 +433,7 @@ async fn end_flows_to_former_pods(endpoints: Serving) {
 
 /// The route to a pod of this node. The node's own processes reach the pod from the node's address.
 fn pod_route(address: IpAddr, interface: u32, uplink: &Uplink) -> Route {
-    Route::new(IpCidr::single(address), Target::Interface(interface), uplink.address(address.is_ipv4()))
+    Route::new(IpCidr::single(address), NextHop::Interface(interface), uplink.address(address.is_ipv4()))
 }
 
 /// Makes the kernel forward packets of these IP versions.

@@ -138,14 +138,15 @@ fn rules(wanted: &PacketRules) -> String {
     //   ports need, must not let pods reach the loopback services of the node (CVE-2020-8558).
     // - `to_itself`: marks a connection that comes back to its own pod after its destination was translated. With the pod's own
     //   address as its source, the pod would drop it.
-    // - `tunnel`: a machine that can send packets to the tunnel's port could send them from the address of any pod. WireGuard sends
-    //   its answers to the address from which a node's last packet came, so a node that claims the address of another machine could
-    //   get that machine's packets.
-    // - `forged_tunnel`: a packet that this node forwards with its own address, for a pod or a Service, would pass `tunnel` on another
-    //   node. The network's ID is 12 bytes behind the start of the UDP header.
-    // - `unencrypted_in` and `unencrypted_out`: no packet between pods on nodes that encrypt may travel outside the encryption, also
-    //   while its interface is missing.
-    // - `segment_size`: connections through the tunnel must use packets that fit. Pods that are older than the tunnel do not know.
+    // - `tunnel`: a machine that can send packets to the tunnel's port could send them from the address of any pod. WireGuard
+    //   sends its responses to the address from which a node's last packet came, so a node that claims the address of another
+    //   machine could get that machine's packets.
+    // - `forged_tunnel`: a packet that this node forwards with its own address, for a pod or a Service, would pass `tunnel` on
+    //   another node. The network's ID is 12 bytes behind the start of the UDP header.
+    // - `unencrypted_in` and `unencrypted_out`: no packet between pods on nodes that encrypt may travel outside the encryption,
+    //   also while its interface is missing.
+    // - `segment_size`: connections through the tunnel must use packets that fit. Pods that are older than the tunnel do not
+    //   know.
     format!(
         "{deletion}\
          table inet {TABLE} {{\n\

@@ -25,14 +25,14 @@ const OUR_ROUTES: RouteProtocol = RouteProtocol::Other(84);
 pub struct Route {
     pub table: u8,
     pub destination: IpCidr,
-    pub target: Target,
+    pub target: NextHop,
     /// The source address of the node's own connections.
     pub source: Option<IpAddr>,
 }
 
 /// Where a route leads to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Target {
+pub enum NextHop {
     /// The other end of this interface.
     Interface(u32),
     /// A node in the same subnet.
@@ -45,7 +45,7 @@ pub enum Target {
 
 impl Route {
     /// A route in the main table.
-    pub fn new(destination: IpCidr, target: Target, source: Option<IpAddr>) -> Route {
+    pub fn new(destination: IpCidr, target: NextHop, source: Option<IpAddr>) -> Route {
         Route { table: RouteHeader::RT_TABLE_MAIN, destination, target, source }
     }
 
@@ -56,11 +56,11 @@ impl Route {
                 .table_id(u32::from(self.table))
                 .protocol(OUR_ROUTES);
             route = match self.target {
-                Target::Interface(index) if self.destination.is_ipv4() => route.output_interface(index).scope(RouteScope::Link),
-                Target::Interface(index) => route.output_interface(index),
-                Target::Neighbour(gateway) => route.gateway(gateway)?,
-                Target::Tunnel { interface, gateway } => route.gateway(gateway)?.output_interface(interface).onlink(),
-                Target::Nowhere => route.kind(RouteType::Unreachable),
+                NextHop::Interface(index) if self.destination.is_ipv4() => route.output_interface(index).scope(RouteScope::Link),
+                NextHop::Interface(index) => route.output_interface(index),
+                NextHop::Neighbour(gateway) => route.gateway(gateway)?,
+                NextHop::Tunnel { interface, gateway } => route.gateway(gateway)?.output_interface(interface).onlink(),
+                NextHop::Nowhere => route.kind(RouteType::Unreachable),
             };
             match self.source {
                 Some(source) => route.pref_source(source).map(RouteMessageBuilder::build),
@@ -86,12 +86,12 @@ impl Route {
             }
         }
         let target = match (gateway, interface) {
-            _ if message.header.kind == RouteType::Unreachable => Target::Nowhere,
+            _ if message.header.kind == RouteType::Unreachable => NextHop::Nowhere,
             (Some(gateway), Some(interface)) if message.header.flags.contains(RouteFlags::Onlink) => {
-                Target::Tunnel { interface, gateway }
+                NextHop::Tunnel { interface, gateway }
             }
-            (Some(gateway), _) => Target::Neighbour(gateway),
-            (None, Some(interface)) => Target::Interface(interface),
+            (Some(gateway), _) => NextHop::Neighbour(gateway),
+            (None, Some(interface)) => NextHop::Interface(interface),
             (None, None) => return None,
         };
         let destination = IpCidr::new(destination?, message.header.destination_prefix_length)?;

@@ -11,12 +11,12 @@ use trireme_primitives::ip_cidr::IpCidr;
 
 use super::{
     peer::Peer,
-    routes::{Route, Target},
+    routes::{NextHop, Route},
     uplink::Uplink,
 };
 
-/// The table with the routes to the other nodes themselves, for packets from pods. Without them, the routers between the nodes would
-/// have to forward packets with the pods' addresses.
+/// The table with the routes to the other nodes themselves, for packets from pods. Without them, the routers between the nodes
+/// would have to forward packets with the pods' addresses.
 pub const PODS_TO_NODES_TABLE: u8 = 84;
 
 /// How to reach the other nodes.
@@ -71,12 +71,12 @@ impl Topology {
     /// The routes to the other nodes' pods, and for packets from pods also to the nodes themselves.
     pub fn routes(&self, uplink: &Uplink, tunnel: Option<u32>) -> BTreeSet<Route> {
         let source = |range: IpCidr| uplink.address(range.is_ipv4());
-        let direct = self.neighbours.iter().map(|(range, node)| Route::new(*range, Target::Neighbour(*node), source(*range)));
+        let direct = self.neighbours.iter().map(|(range, node)| Route::new(*range, NextHop::Neighbour(*node), source(*range)));
         let mut routes: BTreeSet<Route> = direct.collect();
         let Some(interface) = tunnel else { return routes };
         for node in &self.tunnelled {
             for range in &node.pod_cidrs {
-                let target = Target::Tunnel { interface, gateway: range.first() };
+                let target = NextHop::Tunnel { interface, gateway: range.first() };
                 routes.insert(Route::new(*range, target, source(*range)));
                 // Only the tunnel's own endpoint: with its other addresses, a node could attract packets for other machines.
                 if node.endpoint.is_ipv4() == range.is_ipv4() && !uplink.is_neighbour(node.endpoint) {
@@ -134,9 +134,9 @@ mod tests {
             let source = route.source.map(|source| format!(" from {source}")).unwrap_or_default();
             let table = if route.table == PODS_TO_NODES_TABLE { "pods: " } else { "" };
             let way = match route.target {
-                Target::Neighbour(address) => format!("by {address}"),
-                Target::Tunnel { gateway, .. } => format!("tunnel {gateway}"),
-                Target::Interface(_) | Target::Nowhere => unreachable!(),
+                NextHop::Neighbour(address) => format!("by {address}"),
+                NextHop::Tunnel { gateway, .. } => format!("tunnel {gateway}"),
+                NextHop::Interface(_) | NextHop::Nowhere => unreachable!(),
             };
             format!("{table}{} {way}{source}", route.destination)
         };

@@ -8,7 +8,7 @@ use trireme_primitives::ip_cidr::IpCidr;
 
 use super::{
     addresses, interfaces,
-    routes::{self, Route, Target},
+    routes::{self, NextHop, Route},
 };
 
 /// Ethernet's usual limit, for a machine without a network.
@@ -60,7 +60,7 @@ impl Uplink {
         let Some(index) = self.index.filter(|_| !ranges.is_empty()) else { return Ok(Vec::new()) };
         let existing = routes::of_machine(handle).await?;
         let missing = ranges.iter().filter(|range| !existing.iter().any(|route| route.destination.contains_range(**range)));
-        Ok(missing.map(|range| Route::new(*range, Target::Interface(index), self.address(range.is_ipv4()))).collect())
+        Ok(missing.map(|range| Route::new(*range, NextHop::Interface(index), self.address(range.is_ipv4()))).collect())
     }
 
     #[cfg(test)]

@@ -31,7 +31,7 @@ use crate::{
     housekeeping,
     housekeeping::images,
     image_collection::pulled::PulledImages,
-    log::folders::LogFolders,
+    log::dirs::LogDirs,
     node,
     node::reporter,
     node_drivers::NodeDrivers,
@@ -60,8 +60,8 @@ pub enum NodeAgentError {
 /// Runs a node agent until `shutdown` is cancelled. Its pods continue to run after that.
 ///
 /// # Errors
-/// If the runtime does not answer at the start, or the agent cannot create its data folder or listen on its address, or cannot use its watchdog. The agent
-/// waits for an API server that does not answer.
+/// If the runtime does not answer at the start, or the agent cannot create its data directory or listen on its address, or cannot
+/// use its watchdog. The agent waits for an API server that does not answer.
 pub fn run(
     client: Client,
     config: NodeAgentConfig,
@@ -84,8 +84,8 @@ async fn run_agent(
         config.annotations.insert(trireme_placement::self_fencing::ANNOTATION.to_owned(), None);
     }
     let version = runtime.version().await.map_err(NodeAgentError::Runtime)?;
-    if let Some(folder) = &config.data_dir {
-        config.data_dir = Some(create_data_dir(folder)?);
+    if let Some(dir) = &config.data_dir {
+        config.data_dir = Some(create_data_dir(dir)?);
     }
     let capacity = config.capacity.unwrap_or_else(|| machine::capacity(config.data_dir.as_deref()));
     limit_pods(&*runtime, capacity.without(config.reservations())).await?;
@@ -100,7 +100,7 @@ async fn run_agent(
         // The machine's memory includes its huge pages, which only pods that ask for them can use.
         allocatable.memory_bytes = allocatable.memory_bytes.saturating_sub(facts.huge_pages.values().sum());
     }
-    let volumes = config.data_dir.as_deref().map(|folder| provisioner::directory(folder).to_string_lossy().into_owned());
+    let volumes = config.data_dir.as_deref().map(|dir| provisioner::directory(dir).to_string_lossy().into_owned());
     config.annotations.entry(local_volumes::DIRECTORY.to_owned()).or_insert(volumes);
     let listener = match &config.serving_tls {
         None => None,
@@ -126,11 +126,11 @@ async fn run_agent(
     };
     let drivers = config.data_dir.as_deref().map(open_drivers).transpose()?;
     let is_real = runtime.kind() == RuntimeKind::Real;
-    let shared_folders = config.data_dir.as_deref().filter(|_| is_real).map(share_folders).unwrap_or_default();
-    let provisioner = config.data_dir.as_deref().map(|folder| {
+    let shared_dirs = config.data_dir.as_deref().filter(|_| is_real).map(share_dirs).unwrap_or_default();
+    let provisioner = config.data_dir.as_deref().map(|dir| {
         let recorder = events.recorder(local_volumes::PROVISIONER).on_host(&config.name);
         let size_limits = if is_real { config.volume_size_limits } else { SizeLimits::Disabled };
-        Provisioner::new(&client, &config.name, folder, recorder, size_limits)
+        Provisioner::new(&client, &config.name, dir, recorder, size_limits)
     });
     let remote_volumes = drivers.as_ref().map(|drivers| Arc::clone(&drivers.volumes));
     let agent = Arc::new(AgentContext {
@@ -153,7 +153,7 @@ async fn run_agent(
         counters: Counters::default(),
         pressure: watch::Sender::default(),
         pulled_images: config.data_dir.as_deref().map(PulledImages::open).unwrap_or_default(),
-        logs: config.data_dir.as_deref().map(|folder| LogFolders::new(folder, config.machine)),
+        logs: config.data_dir.as_deref().map(|dir| LogDirs::new(dir, config.machine)),
         node,
         services: config.services.clone().map(Services::new),
         config,
@@ -207,9 +207,9 @@ async fn run_agent(
         () = write_events => Ok(()),
         (_, fenced) = futures::future::join(work, Box::pin(fencing)) => fenced,
     };
-    for folder in &shared_folders {
-        if let Err(error) = volume::shared_mount::release(folder) {
-            tracing::debug!(folder = %folder.display(), %error, "failed to unmount a shared directory");
+    for dir in &shared_dirs {
+        if let Err(error) = volume::shared_mount::release(dir) {
+            tracing::debug!(dir = %dir.display(), %error, "failed to unmount a shared directory");
         }
     }
     Ok(ended?)
@@ -247,29 +247,29 @@ async fn watch_resources(agent: &AgentContext) -> Option<impl Future<Output = ()
     }))
 }
 
-/// Creates the data folder, and returns its absolute path.
-fn create_data_dir(folder: &Path) -> Result<PathBuf, NodeAgentError> {
+/// Creates the data directory, and returns its absolute path.
+fn create_data_dir(dir: &Path) -> Result<PathBuf, NodeAgentError> {
     let create = || {
-        std::fs::create_dir_all(folder)?;
-        let folder = folder.canonicalize()?;
-        volume::make_pods_directory(&folder)?;
-        Ok(folder)
+        std::fs::create_dir_all(dir)?;
+        let dir = dir.canonicalize()?;
+        volume::make_pods_directory(&dir)?;
+        Ok(dir)
     };
-    create().map_err(|source| NodeAgentError::Io { context: format!("failed to create {}", folder.display()), source })
+    create().map_err(|source| NodeAgentError::Io { context: format!("failed to create {}", dir.display()), source })
 }
 
-/// Makes shared mounts of the folders in which the agent and its drivers mount volumes, and returns their paths.
-fn share_folders(data_dir: &Path) -> Vec<PathBuf> {
-    let folders = volume::mount_directories(data_dir);
-    for folder in &folders {
-        if let Err(error) = volume::shared_mount::share(folder) {
+/// Makes shared mounts of the directories in which the agent and its drivers mount volumes, and returns their paths.
+fn share_dirs(data_dir: &Path) -> Vec<PathBuf> {
+    let dirs = volume::mount_directories(data_dir);
+    for dir in &dirs {
+        if let Err(error) = volume::shared_mount::share(dir) {
             tracing::warn!(
-                folder = %folder.display(), %error,
+                dir = %dir.display(), %error,
                 "failed to create a shared mount; pods cannot use CSI volumes, memory-backed volumes or subPaths"
             );
         }
     }
-    folders.into()
+    dirs.into()
 }
 
 fn listen(config: &NodeAgentConfig) -> Result<Listener, NodeAgentError> {

@@ -57,10 +57,10 @@ pub struct NodeAgentConfig {
     pub listen: SocketAddr,
     /// The TLS configuration of that API, which must verify client certificates. Without it, the API is not served.
     pub serving_tls: Option<Arc<rustls::ServerConfig>>,
-    /// The folder of volumes, logs and hosts files. With `None`, as in hollow fleets, the agent writes nothing to disk.
+    /// The directory of volumes, logs and hosts files. With `None`, as in hollow fleets, the agent writes nothing to disk.
     pub data_dir: Option<PathBuf>,
     pub volume_size_limits: SizeLimits,
-    /// The folder of FlexVolume drivers.
+    /// The directory of FlexVolume drivers.
     pub volume_plugin_dir: PathBuf,
     pub max_pods: u32,
     /// The thresholds for `MemoryPressure`, `DiskPressure` and `PIDPressure`.
@@ -85,8 +85,8 @@ pub struct NodeAgentConfig {
     /// none.
     pub services: Option<Arc<Informer<Service>>>,
     pub credential_providers: Arc<[CredentialProvider]>,
-    /// The folder that records who has pulled each image. Agents that share images must share it. With `None`, every pod may use
-    /// every image on the node.
+    /// The directory that records who has pulled each image. Agents that share images must share it. With `None`, every pod may
+    /// use every image on the node.
     pub pull_records: Option<PathBuf>,
     pub cluster_domain: String,
     /// The node's own resolver settings, for `dnsPolicy: Default`.
@@ -112,8 +112,9 @@ pub struct NodeAgentConfig {
     pub sends_events: bool,
     /// The seed for random delays.
     pub seed: u64,
-    /// Keeps the pods of one node from delaying the heartbeats of others in the same process. When a zone returns, all its pods have
-    /// work at the same moment, which real nodes would do on their own processors. `None` for an agent that is alone in its process.
+    /// Keeps the pods of one node from delaying the heartbeats of others in the same process. When a zone returns, all its pods
+    /// have work at the same moment, which real nodes would do on their own processors. `None` for an agent that is alone in its
+    /// process.
     pub pod_threads: Option<Handle>,
     pub more_metrics: Option<Arc<dyn MoreMetrics>>,
     /// Only for the metrics about its expiry.

@@ -18,7 +18,7 @@ use crate::{
     events::KubeletEvents,
     fence::Fence,
     image_collection::pulled::PulledImages,
-    log::folders::LogFolders,
+    log::dirs::LogDirs,
     node_drivers::NodeDrivers,
     pod::{admission::NodeView, ledger::Ledger, status::NodeFacts},
     references::services::Services,
@@ -37,9 +37,9 @@ pub struct AgentContext {
     /// The part of the capacity that pods may request.
     pub allocatable: Capacity,
     pub ledger: Arc<Ledger>,
-    /// `None` without a data folder.
+    /// `None` without a data directory.
     pub drivers: Option<NodeDrivers>,
-    /// `None` without a data folder.
+    /// `None` without a data directory.
     pub provisioner: Option<Provisioner>,
     /// `None` without self-fencing.
     pub fence: Option<Fence>,
@@ -49,8 +49,8 @@ pub struct AgentContext {
     /// What the node is short of. The eviction manager writes it.
     pub pressure: watch::Sender<BTreeSet<Pressure>>,
     pub pulled_images: PulledImages,
-    /// `None` without a data folder.
-    pub logs: Option<LogFolders>,
+    /// `None` without a data directory.
+    pub logs: Option<LogDirs>,
     /// What the Node object last said. The reporter writes it.
     pub node: watch::Sender<Option<Arc<NodeView>>>,
     /// `None` with a simulated runtime, whose containers have no processes.

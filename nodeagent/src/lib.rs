@@ -5,13 +5,13 @@
 //! containers through the [`trireme_containers::runtime::Runtime`] trait. Start with [`agent::run`], then read `pod/plan.rs`
 //! (decides the next steps for a pod) and `worker/` (does them).
 //!
-//! `docs/architecture.md` has a table of the folders.
+//! `docs/architecture.md` has a table of the directories.
 //!
 //! # Room
 //!
 //! A worker gets room from `pod/ledger.rs` before it starts or resizes its pod, and then plans with the allocated resources
 //! instead of the desired ones. Eviction, preemption and shutdown end pods through the ledger. `stats/` reads cgroups and
-//! measures folders in the same way for every runtime: a runtime only says where a container is.
+//! measures directories in the same way for every runtime: a runtime only says where a container is.
 //!
 //! - **Invariant**: a pod is admitted once. A restarted agent counts all started pods before it admits a new one.
 //! - **Invariant**: a pod keeps its room until its sandbox has stopped. If the scheduler gives the room away earlier, the new pod
@@ -20,15 +20,15 @@
 //!
 //! # What the agent removes
 //!
-//! Before a volume plug-in mounts anything, the agent writes a record into the pod's folder. Tear-down and statistics use only
+//! Before a volume plug-in mounts anything, the agent writes a record into the pod's directory. Tear-down and statistics use only
 //! the records. A remote volume is removed only by its plug-in, and a device is given back only through its driver.
 //!
-//! - **Invariant**: an agent removes only the images that it has pulled, and only the folders in `/var/log/pods` that it has
+//! - **Invariant**: an agent removes only the images that it has pulled, and only the directories in `/var/log/pods` that it has
 //!   created.
-//! - **Invariant**: the agent deletes the files of a pod's volume only if the volume ends with its pod. It removes any other mount
-//!   point only if that is empty.
-//! - **Invariant**: the agent removes a provisioned folder only after it has read a released PersistentVolume that says so, never
-//!   because an object is missing.
+//! - **Invariant**: the agent deletes the files of a pod's volume only if the volume ends with its pod. It removes any other
+//!   mount point only if that is empty.
+//! - **Invariant**: the agent removes a provisioned directory only after it has read a released PersistentVolume that says so,
+//!   never because an object is missing.
 //!
 //! # Streams
 //!

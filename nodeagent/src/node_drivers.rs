@@ -15,9 +15,9 @@ use serde_json::{Value, json};
 use crate::{
     devices::{manager::Devices, plugins::DeviceCount, pod_resources},
     drivers::{
+        dir,
         discovery::{self, Registrar},
         error::DriverError,
-        folder,
         host::{DriverHost, on_own_thread},
     },
     pod::{ledger::Ledger, resources::amount_in},
@@ -93,18 +93,18 @@ impl ReleaseError {
 }
 
 impl NodeDrivers {
-    /// Creates the kubelet's folders, and reads what an earlier process has recorded.
+    /// Creates the kubelet's directories, and reads what an earlier process has recorded.
     ///
     /// # Errors
-    /// If the data folder cannot be read or written.
-    pub fn open(host: DriverHost, flex_folder: PathBuf) -> io::Result<Self> {
-        for name in [folder::PLUGINS, folder::REGISTRY, folder::DEVICE_PLUGINS, folder::POD_RESOURCES] {
+    /// If the data directory cannot be read or written.
+    pub fn open(host: DriverHost, flex_dir: PathBuf) -> io::Result<Self> {
+        for name in [dir::PLUGINS, dir::REGISTRY, dir::DEVICE_PLUGINS, dir::POD_RESOURCES] {
             DirBuilder::new().recursive(true).mode(0o750).create(host.data_dir.join(name))?;
         }
         let host = Arc::new(host);
         let csi = CsiDrivers::new(&host);
         Ok(Self {
-            volumes: RemoteVolumes::open(&host, &csi, flex_folder)?,
+            volumes: RemoteVolumes::open(&host, &csi, flex_dir)?,
             local_expansions: LocalExpansions::new(&host),
             devices: Devices::open(&host)?,
             csi,
@@ -126,10 +126,10 @@ impl NodeDrivers {
             node_info::run(csi),
             devices.claim_drivers.wipe_slices_of_absent_drivers(),
             devices.follow_health(|uid| ledger.wake(uid)),
-            async { log_failure(folder::DEVICE_PLUGINS, devices.plugins.serve().await) },
+            async { log_failure(dir::DEVICE_PLUGINS, devices.plugins.serve().await) },
             async {
                 let served = pod_resources::serve(&host.data_dir, Arc::clone(devices), Arc::clone(ledger)).await;
-                log_failure(folder::POD_RESOURCES, served);
+                log_failure(dir::POD_RESOURCES, served);
             },
         );
     }
@@ -140,8 +140,8 @@ impl NodeDrivers {
         (DriverStatus { volumes_in_use, devices: self.devices.plugins.counts() }, version)
     }
 
-    /// Gives back the devices and the remote volumes of a pod whose containers have ended. The pod's folder may be removed only
-    /// after this has succeeded.
+    /// Gives back the devices and the remote volumes of a pod whose containers have ended. The pod's directory may be removed
+    /// only after this has succeeded.
     ///
     /// # Errors
     /// The first failure. The rest is given back all the same.
@@ -160,8 +160,8 @@ impl NodeDrivers {
             return Ok(());
         }
         // They would keep a volume's file system mounted.
-        let folder = volume::pod_directory(&self.host.data_dir, uid);
-        on_own_thread(move || volume::removal::unmount_sub_paths(&folder)).await.map_err(ReleaseError::SubPaths)?;
+        let dir = volume::pod_directory(&self.host.data_dir, uid);
+        on_own_thread(move || volume::removal::unmount_sub_paths(&dir)).await.map_err(ReleaseError::SubPaths)?;
         self.volumes.tear_down_all(uid).await.map_err(|(name, error)| ReleaseError::Volume(name, error))
     }
 }

@@ -24,7 +24,7 @@ use trireme_primitives::clock::Clock;
 use crate::{
     devices::{
         claims::version,
-        writes::{ClaimRelease, ClaimWrite, Outcome, ReleaseCause, Step},
+        writes::{ClaimRelease, ClaimRequest, ClaimWrite, Outcome, ReleaseCause},
     },
     pod::PodInfo,
 };
@@ -152,10 +152,10 @@ impl ClaimChange<'_> {
     async fn run(
         &mut self,
         cached: Option<ResourceClaim>,
-        plan: impl Fn(&ResourceClaim) -> Result<Step, String>,
+        plan: impl Fn(&ResourceClaim) -> Result<ClaimRequest, String>,
     ) -> Result<bool, String> {
         let _turn = self.lock.lock().await;
-        let first = cached.and_then(|cached| plan(&cached).ok()).filter(|step| !matches!(step, Step::Done));
+        let first = cached.and_then(|cached| plan(&cached).ok()).filter(|step| !matches!(step, ClaimRequest::Done));
         let mut step = match first {
             Some(step) => step,
             None => match self.read().await? {
@@ -164,7 +164,7 @@ impl ClaimChange<'_> {
             },
         };
         for _ in 0..MAX_ROUNDS {
-            if matches!(step, Step::Done) {
+            if matches!(step, ClaimRequest::Done) {
                 return Ok(true);
             }
             let (current, refusal) = match self.send(&step).await {
@@ -175,7 +175,7 @@ impl ClaimChange<'_> {
             };
             let Some(current) = current else { return Ok(false) };
             step = plan(&current)?;
-            if let Some(error) = refusal.filter(|_| !matches!(step, Step::Done)) {
+            if let Some(error) = refusal.filter(|_| !matches!(step, ClaimRequest::Done)) {
                 return Err(self.describe(&error));
             }
         }
@@ -207,19 +207,19 @@ impl ClaimChange<'_> {
     }
 
     /// A request without a response is sent again until the API server accepts or refuses it.
-    async fn send(&mut self, step: &Step) -> Result<Option<ResourceClaim>, kube::Error> {
+    async fn send(&mut self, step: &ClaimRequest) -> Result<Option<ResourceClaim>, kube::Error> {
         let parameters = PostParams::default();
         loop {
             let name = &self.key.name;
             let result = match step {
-                Step::Update(claim) => self.api.replace(name, &parameters, claim).await.map(Some),
-                Step::UpdateStatus(claim) => self.api.replace_status(name, &parameters, claim).await.map(Some),
-                Step::Delete(claim) => {
+                ClaimRequest::Update(claim) => self.api.replace(name, &parameters, claim).await.map(Some),
+                ClaimRequest::UpdateStatus(claim) => self.api.replace_status(name, &parameters, claim).await.map(Some),
+                ClaimRequest::Delete(claim) => {
                     let resource_version = claim.metadata.resource_version.clone();
                     let preconditions = Some(Preconditions { uid: claim.metadata.uid.clone(), resource_version });
                     self.api.delete(name, &DeleteParams { preconditions, ..DeleteParams::default() }).await.map(|_| None)
                 }
-                Step::Done => self.api.get_opt(name).await,
+                ClaimRequest::Done => self.api.get_opt(name).await,
             };
             match result {
                 Ok(current) => {

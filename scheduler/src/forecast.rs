@@ -1,5 +1,5 @@
-//! What the scheduler would do if nodes were added or removed. The node autoscaler asks this, on a copy of the scheduler's view and
-//! with the same filters. A pod takes the first node that fits, so that new machines are filled one by one.
+//! What the scheduler would do if nodes were added or removed. The node autoscaler asks this, on a copy of the scheduler's view
+//! and with the same filters. A pod takes the first node that fits, so that new machines are filled one by one.
 
 use std::{cmp::Reverse, sync::Arc};
 
@@ -24,9 +24,9 @@ pub struct Forecasts(pub(crate) mpsc::Sender<oneshot::Sender<Forecast>>);
 impl Forecasts {
     /// `None` while the scheduler does not know the whole cluster.
     pub async fn get(&self) -> Option<Forecast> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.0.send(reply).await.ok()?;
-        answer.await.ok()
+        response.await.ok()
     }
 }
 

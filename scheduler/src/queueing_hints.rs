@@ -1,5 +1,5 @@
 //! Which events may help an unschedulable pod, for each filter that rejected nodes (Kubernetes' queueing hints, KEP-4247). In
-//! doubt the answer is yes: an unnecessary attempt costs little, a pod that waits without reason costs much.
+//! doubt the response is yes: an unnecessary attempt costs little, a pod that waits without reason costs much.
 
 use std::collections::BTreeSet;
 

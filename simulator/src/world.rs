@@ -43,7 +43,7 @@ impl World {
         self.network().links.transit_ms(from, to).map(Duration::from_millis)
     }
 
-    /// The same for a packet and its answer.
+    /// The same for a packet and its response.
     pub fn round_trip(&self, from: IpAddr, to: IpAddr) -> Option<Duration> {
         Some(self.send_packet(from, to)? + self.send_packet(to, from)?)
     }

@@ -76,7 +76,7 @@ pub enum CommandReply {
     },
 }
 
-/// The answer to one command. After an error, the command changed nothing.
+/// The response to one command. After an error, the command changed nothing.
 pub type CommandResult = Result<CommandReply, StoreError>;
 
 /// The commands of one log entry.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// The row format that this version of Trireme writes, and the newest one that it reads.
 pub const FORMAT: u32 = 1;
 
-/// The format of the folder of a Raft log. Format 1 is a RocksDB database, format 2 has the same rows in segments.
+/// The format of the directory of a Raft log. Format 1 is a RocksDB database, format 2 has the same rows in segments.
 pub const LOG_FORMAT: u32 = 2;
 
 /// What an engine stores.

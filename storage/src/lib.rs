@@ -1,8 +1,8 @@
 //! The replicated state machine and the Raft log of Trireme, on disk.
 //!
 //! This crate owns revisions, transactions, history, leases, compaction, snapshots and the records of the Raft log. It stores
-//! the state in RocksDB and the log in append-only files, or both in memory for tests. It knows neither Kubernetes nor the network
-//! nor Raft's rules. Start with the data types in [`model`], then read the [`store`] interface for the other crates, and
+//! the state in RocksDB and the log in append-only files, or both in memory for tests. It knows neither Kubernetes nor the
+//! network nor Raft's rules. Start with the data types in [`model`], then read the [`store`] interface for the other crates, and
 //! [`state_machine`], which applies the log.
 //!
 //! # Versions, engines and snapshots
@@ -15,7 +15,7 @@
 //! and watches can start at any revision back to the compaction point, and compaction is one range delete. The values of the keys
 //! that were written last also stay in memory (`recent_values`), so the next write of such a key reads nothing from RocksDB.
 //!
-//! The data folder of a master has two engines (`docs/decisions/005-two-databases.md`). That of the log ([`engine::segments`])
+//! The data directory of a master has two engines (`docs/decisions/005-two-databases.md`). That of the log ([`engine::segments`])
 //! syncs every append. That of the state does not sync: after a crash, the log restores what is missing.
 //!
 //! A snapshot for another member is a RocksDB checkpoint, sent file by file with checksums. `trireme snapshot save` writes the

@@ -80,8 +80,8 @@ impl LocalStore {
         position.sequence += 1;
         let entries = vec![ApplyEntry { term: position.term, commands: vec![command] }];
         let batch = ApplyBatch { entries, applied: Bytes::copy_from_slice(&position.sequence.to_be_bytes()) };
-        let answer = self.machine.apply(&batch)?.into_iter().flatten().next();
-        answer.unwrap_or_else(|| Err(StoreError::Failed("a command had no response".into())))
+        let response = self.machine.apply(&batch)?.into_iter().flatten().next();
+        response.unwrap_or_else(|| Err(StoreError::Failed("a command had no response".into())))
     }
 }
 

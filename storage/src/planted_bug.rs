@@ -17,9 +17,9 @@ pub const NAMES: &[&str] = &[
     "read/own-state",
     // A follower sends a proposal to the leader twice.
     "forward/twice",
-    // A proposal whose answer was lost is reported as not applied.
+    // A proposal whose response was lost is reported as not applied.
     "forward/lost-as-refused",
-    // The answer to a write with an unknown outcome invites clients to send it again.
+    // The response to a write with an unknown outcome invites clients to send it again.
     "unknown/retry-after",
     // Leases expire by the wall clock.
     "lease/wall-clock",

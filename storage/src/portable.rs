@@ -25,8 +25,8 @@ use crate::{
 const MAGIC: &[u8; 16] = b"TRIREMESNAPSHOT\n";
 const BLOCK_BYTES: u64 = 512;
 const CHECKSUM_BYTES: usize = 32;
-/// The stream is read in pieces of this size.
-const PIECE_BYTES: usize = 1 << 16;
+/// The stream is read in chunks of this size.
+const CHUNK_BYTES: usize = 1 << 16;
 
 /// etcd's snapshots are bolt files, which have this number in their first page.
 const BOLT_MAGIC: [u8; 4] = 0xED0C_DAED_u32.to_le_bytes();
@@ -123,7 +123,7 @@ impl PortableSnapshot {
         self.content_bytes().next_multiple_of(BLOCK_BYTES) + CHECKSUM_BYTES as u64
     }
 
-    /// Returns the next piece of about `length` bytes; `None` at the end. Blocks.
+    /// Returns the next chunk of about `length` bytes; `None` at the end. Blocks.
     pub fn read(&mut self, length: usize) -> Result<Option<Bytes>, StoreError> {
         let length = length.max(1);
         loop {
@@ -142,13 +142,13 @@ impl PortableSnapshot {
                         self.position = Position::File { number: number + 1, offset: 0 };
                         continue;
                     }
-                    let piece = self.source.read_at(&file.name, offset, length)?;
-                    if piece.is_empty() {
+                    let chunk = self.source.read_at(&file.name, offset, length)?;
+                    if chunk.is_empty() {
                         return Err(StoreError::Failed(format!("snapshot file {} is shorter than it should be", file.name)));
                     }
-                    self.position = Position::File { number, offset: offset + piece.len() as u64 };
-                    self.hasher.update(&piece);
-                    return Ok(Some(piece));
+                    self.position = Position::File { number, offset: offset + chunk.len() as u64 };
+                    self.hasher.update(&chunk);
+                    return Ok(Some(chunk));
                 }
                 Position::End => {
                     self.position = Position::Done;
@@ -165,17 +165,17 @@ impl PortableSnapshot {
     }
 }
 
-/// Receives a piece of a snapshot file: the file's name, the offset of the piece, and its bytes.
-pub type PieceReceiver<'a> = dyn FnMut(&str, u64, &[u8]) -> Result<(), StoreError> + 'a;
+/// Receives a chunk of a snapshot file: the file's name, the offset of the chunk, and its bytes.
+pub type ChunkReceiver<'a> = dyn FnMut(&str, u64, &[u8]) -> Result<(), StoreError> + 'a;
 
 /// Reads a snapshot and checks it completely. Blocks.
 pub fn verify(stream: &mut dyn Read) -> Result<Description, PortableError> {
     read(stream, &mut |_, _, _| Ok(()))
 }
 
-/// Reads a snapshot and passes its files to `receive` in pieces. The first piece of each file is empty. The pieces are verified
+/// Reads a snapshot and passes its files to `receive` in chunks. The first chunk of each file is empty. The chunks are verified
 /// only when this function has returned without an error. Blocks.
-pub fn read(stream: &mut dyn Read, receive: &mut PieceReceiver<'_>) -> Result<Description, PortableError> {
+pub fn read(stream: &mut dyn Read, receive: &mut ChunkReceiver<'_>) -> Result<Description, PortableError> {
     let mut input = Input { stream, hasher: Sha256::new(), read_bytes: 0 };
     let magic: [u8; 16] = input.array().map_err(|error| match error {
         PortableError::Truncated => PortableError::NotSnapshot,
@@ -190,9 +190,9 @@ pub fn read(stream: &mut dyn Read, receive: &mut PieceReceiver<'_>) -> Result<De
     let length = usize::try_from(length).ok().filter(|length| *length <= codec::LIMIT_BYTES).ok_or(CodecError::TooLong)?;
     let mut record = Vec::new();
     while record.len() < length {
-        // Read in pieces, so that a wrong length cannot allocate more memory than the file has bytes.
+        // Read in chunks, so that a wrong length cannot allocate more memory than the file has bytes.
         let start = record.len();
-        record.resize(length.min(start + PIECE_BYTES), 0);
+        record.resize(length.min(start + CHUNK_BYTES), 0);
         input.fill(&mut record[start..])?;
     }
     let description: Description = codec::decode(&record)?;
@@ -200,25 +200,25 @@ pub fn read(stream: &mut dyn Read, receive: &mut PieceReceiver<'_>) -> Result<De
         return Err(PortableError::NewerFormat { found: description.format });
     }
     let manifest = &description.manifest;
-    let mut piece = vec![0; PIECE_BYTES];
+    let mut chunk = vec![0; CHUNK_BYTES];
     for file in &manifest.files {
         receive(&file.name, 0, &[])?;
         let mut offset = 0;
         while offset < file.size_bytes {
-            let length = usize::try_from(file.size_bytes - offset).unwrap_or(PIECE_BYTES).min(PIECE_BYTES);
-            input.fill(&mut piece[..length])?;
-            receive(&file.name, offset, &piece[..length])?;
+            let length = usize::try_from(file.size_bytes - offset).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES);
+            input.fill(&mut chunk[..length])?;
+            receive(&file.name, offset, &chunk[..length])?;
             offset += length as u64;
         }
     }
     let padding = usize::try_from(input.read_bytes.next_multiple_of(BLOCK_BYTES) - input.read_bytes).unwrap_or(0);
-    input.fill(&mut piece[..padding])?;
+    input.fill(&mut chunk[..padding])?;
     let computed: [u8; CHECKSUM_BYTES] = input.hasher.clone().finalize().into();
     let stored: [u8; CHECKSUM_BYTES] = input.array()?;
     if computed != stored {
         return Err(PortableError::Checksum);
     }
-    if input.stream.read(&mut piece[..1]).map_err(PortableError::Io)? > 0 {
+    if input.stream.read(&mut chunk[..1]).map_err(PortableError::Io)? > 0 {
         return Err(PortableError::TooLong);
     }
     Ok(description)
@@ -267,8 +267,8 @@ mod tests {
         let mut snapshot = PortableSnapshot::new(store.state_machine().begin_snapshot().unwrap()).unwrap();
         let size = snapshot.size_bytes();
         let mut bytes = Vec::new();
-        while let Some(piece) = snapshot.read(1000).unwrap() {
-            bytes.extend_from_slice(&piece);
+        while let Some(chunk) = snapshot.read(1000).unwrap() {
+            bytes.extend_from_slice(&chunk);
         }
         assert_eq!(bytes.len() as u64, size);
         assert_eq!(bytes.len() % 512, 32, "etcd's tools detect the checksum by this size");
@@ -280,7 +280,7 @@ mod tests {
         let (store, bytes) = written();
         let other = LocalStore::in_memory().unwrap();
         let mut sink = other.state_machine().begin_install().unwrap();
-        let description = read(&mut bytes.as_slice(), &mut |file, offset, piece| sink.write_at(file, offset, piece)).unwrap();
+        let description = read(&mut bytes.as_slice(), &mut |file, offset, chunk| sink.write_at(file, offset, chunk)).unwrap();
         sink.finish(&description.manifest).unwrap();
         assert_eq!(other.state_machine().hash(), store.state_machine().hash());
     }

@@ -48,7 +48,7 @@ pub struct Restored {
 pub fn restore(engine: Arc<dyn Engine>, stream: &mut dyn Read, cluster: &NewCluster<'_>) -> Result<Restored, PortableError> {
     let machine = StateMachine::open(Arc::clone(&engine)).map_err(StoreError::from)?;
     let mut sink = machine.begin_install()?;
-    let snapshot = portable::read(stream, &mut |file, offset, piece| sink.write_at(file, offset, piece))?;
+    let snapshot = portable::read(stream, &mut |file, offset, chunk| sink.write_at(file, offset, chunk))?;
     sink.finish(&snapshot.manifest)?;
     drop(machine);
     assign_to(engine.as_ref(), cluster)?;
@@ -88,9 +88,9 @@ fn start_history(machine: &StateMachine, cluster: &NewCluster<'_>) -> Result<(),
         Command::Compact(start.next().next()),
     ];
     let entries = vec![ApplyEntry { term: Term(0), commands }];
-    let answers = machine.apply(&ApplyBatch { entries, applied: cluster.applied.clone() })?;
-    for answer in answers.into_iter().flatten() {
-        answer?;
+    let responses = machine.apply(&ApplyBatch { entries, applied: cluster.applied.clone() })?;
+    for response in responses.into_iter().flatten() {
+        response?;
     }
     assert_eq!(machine.compacted_revision(), machine.revision(), "the history starts with the restore");
     Ok(())
@@ -120,8 +120,8 @@ mod tests {
         }
         let mut snapshot = PortableSnapshot::new(store.state_machine().begin_snapshot().unwrap()).unwrap();
         let mut bytes = Vec::new();
-        while let Some(piece) = snapshot.read(1000).unwrap() {
-            bytes.extend_from_slice(&piece);
+        while let Some(chunk) = snapshot.read(1000).unwrap() {
+            bytes.extend_from_slice(&chunk);
         }
         bytes
     }

@@ -11,8 +11,8 @@ use crate::{
     store::StoreError,
 };
 
-/// Checksums are computed over pieces of this size.
-const PIECE_BYTES: usize = 1 << 20;
+/// Checksums are computed over chunks of this size.
+const CHUNK_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotFile {
@@ -102,12 +102,12 @@ pub(crate) fn digest(
     let mut hasher = Sha256::new();
     let mut offset = 0;
     while offset < file.size_bytes {
-        let piece = read_at(offset, PIECE_BYTES)?;
-        if piece.is_empty() {
+        let chunk = read_at(offset, CHUNK_BYTES)?;
+        if chunk.is_empty() {
             return Err(EngineError::Corruption(format!("snapshot file {} is shorter than it should be", file.name)));
         }
-        offset += piece.len() as u64;
-        hasher.update(&piece);
+        offset += chunk.len() as u64;
+        hasher.update(&chunk);
     }
     Ok(hasher.finalize().into())
 }

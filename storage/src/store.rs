@@ -31,7 +31,7 @@ pub enum StoreError {
     /// No leader or no quorum could be reached. Nothing was changed.
     #[error("the store is unavailable: {0}")]
     Unavailable(String),
-    /// The request was sent, but no answer came. It may have been applied, or may still be.
+    /// The request was sent, but no response came. It may have been applied, or may still be.
     #[error("the outcome is unknown: {0}")]
     Unknown(String),
     /// The disk is full. Nothing was changed.
@@ -83,8 +83,8 @@ pub trait Store: Send + Sync + 'static {
     /// are linearizable, too.
     async fn transact(&self, transaction: Transaction) -> Result<TransactionResult, StoreError>;
 
-    /// As [`Store::transact`], but never refused with [`StoreError::SizeLimit`]. For the writes that keep a full cluster running and
-    /// let an administrator repair it. Clients must not be able to grow the store much with them.
+    /// As [`Store::transact`], but never refused with [`StoreError::SizeLimit`]. For the writes that keep a full cluster running
+    /// and let an administrator repair it. Clients must not be able to grow the store much with them.
     async fn transact_exempt_from_limit(&self, transaction: Transaction) -> Result<TransactionResult, StoreError> {
         self.transact(transaction).await
     }

@@ -79,28 +79,28 @@ impl Report {
     }
 }
 
-/// Checks the state in the folder of an engine.
+/// Checks the state in the directory of an engine.
 ///
 /// # Errors
 /// If there is no engine, or if its database cannot be opened.
-pub fn state(folder: &Path) -> Result<Report, EngineError> {
-    check(folder, RocksOptions::for_state(), Purpose::State, |view, report| check_state(view, report).map(Contents::State))
+pub fn state(dir: &Path) -> Result<Report, EngineError> {
+    check(dir, RocksOptions::for_state(), Purpose::State, |view, report| check_state(view, report).map(Contents::State))
 }
 
-/// Checks the Raft log in the folder of an engine.
+/// Checks the Raft log in the directory of an engine.
 ///
 /// # Errors
 /// As [`state`].
-pub fn log(folder: &Path) -> Result<Report, EngineError> {
-    if segments::is_in_segments(folder)? {
-        return check_segments(folder);
+pub fn log(dir: &Path) -> Result<Report, EngineError> {
+    if segments::is_in_segments(dir)? {
+        return check_segments(dir);
     }
-    check(folder, RocksOptions::for_log(), Purpose::Log, |view, report| check_log(view, report).map(Contents::Log))
+    check(dir, RocksOptions::for_log(), Purpose::Log, |view, report| check_log(view, report).map(Contents::Log))
 }
 
-fn check_segments(folder: &Path) -> Result<Report, EngineError> {
-    let mut report = Report { size_bytes: SegmentReader::size_bytes(folder), ..Report::default() };
-    let checked = SegmentReader::open(folder).and_then(|reader| {
+fn check_segments(dir: &Path) -> Result<Report, EngineError> {
+    let mut report = Report { size_bytes: SegmentReader::size_bytes(dir), ..Report::default() };
+    let checked = SegmentReader::open(dir).and_then(|reader| {
         if reader.has_torn_write() {
             report.remarks.push("the last write to the Raft log was interrupted; the master will discard it".into());
         }
@@ -117,13 +117,13 @@ fn check_segments(folder: &Path) -> Result<Report, EngineError> {
 }
 
 fn check(
-    folder: &Path,
+    dir: &Path,
     options: RocksOptions,
     purpose: Purpose,
     check_rows: impl FnOnce(&dyn View, &mut Report) -> Result<Contents, EngineError>,
 ) -> Result<Report, EngineError> {
-    let reader = RocksReader::open(folder, options)?;
-    let mut report = Report { size_bytes: reader::size_bytes(folder)?, ..Report::default() };
+    let reader = RocksReader::open(dir, options)?;
+    let mut report = Report { size_bytes: reader::size_bytes(dir)?, ..Report::default() };
     if let Some(damage) = reader.damaged_log() {
         match purpose {
             Purpose::State => {

@@ -51,7 +51,7 @@ pub enum Pods {
     Containerd,
 }
 
-/// A cluster of the only test that has any in this network namespace. Dropping it stops it and deletes its folder.
+/// A cluster of the only test that has any in this network namespace. Dropping it stops it and deletes its directory.
 pub struct Cluster {
     local: LocalCluster,
     port_base: u16,
@@ -90,7 +90,7 @@ impl Cluster {
 
     fn start_under(lock: Arc<Flock<File>>, binary: PathBuf, pods: Pods, nodes: usize, more_flags: &[&str]) -> Self {
         let port_base = free_ports();
-        let folder = std::env::temp_dir().join(format!("trireme-e2e-{}-{port_base}", std::process::id()));
+        let dir = std::env::temp_dir().join(format!("trireme-e2e-{}-{port_base}", std::process::id()));
         let kind: &[&str] = match pods {
             Pods::Hollow => &["--runtime", "hollow", "--netns", "none"],
             Pods::Containerd => &["--runtime", "cri"],
@@ -105,7 +105,7 @@ impl Cluster {
         };
         let mut flags: Vec<String> = kind.iter().chain(more_flags).map(|flag| (*flag).to_owned()).collect();
         flags.extend(["--nodes".to_owned(), nodes.to_string(), "--port-base".to_owned(), port_base.to_string()]);
-        let cluster = Self { local: LocalCluster::new(binary, folder), port_base, flags, lock };
+        let cluster = Self { local: LocalCluster::new(binary, dir), port_base, flags, lock };
         cluster.up();
         cluster
     }
@@ -120,11 +120,11 @@ impl Cluster {
         self.trireme(&arguments);
     }
 
-    pub fn folder(&self) -> &Path {
+    pub fn dir(&self) -> &Path {
         self.local.layout().root()
     }
 
-    /// The files and folders of the cluster.
+    /// The files and directories of the cluster.
     pub fn layout(&self) -> &Layout {
         self.local.layout()
     }
@@ -238,7 +238,7 @@ impl Cluster {
 
     /// The installed kubectl, against the balancer.
     pub fn kubectl(&self) -> Kubectl {
-        Kubectl::installed(self.kubeconfig(), self.folder())
+        Kubectl::installed(self.kubeconfig(), self.dir())
     }
 }
 
@@ -249,9 +249,9 @@ impl Drop for Cluster {
         }
         let denial = self.denied_control_loop();
         if let Err(error) = self.local.run(&["down", "--purge"])
-            && self.folder().exists()
+            && self.dir().exists()
         {
-            eprintln!("failed to delete {}: {error:#}", self.folder().display());
+            eprintln!("failed to delete {}: {error:#}", self.dir().display());
         }
         if let Some(line) = denial {
             eprintln!("{line}");

@@ -19,7 +19,7 @@ use crate::wait::until;
 /// The label of every object that writers create.
 const LABEL: &str = "made-by=writers";
 
-/// How long a writer waits for the answer to one write.
+/// How long a writer waits for the response to one write.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The pause after a failed write.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -75,7 +75,7 @@ pub async fn assert_no_write_lost(client: Client, server: &str, acknowledged: &B
         assert!(newest >= acknowledged, "{server} has the revision {newest} of {name}, which is older than {acknowledged}");
         let is_there = stored_value.is_some_and(|stored| match newest == acknowledged {
             true => stored == value,
-            // A write without an answer has changed the object again.
+            // A write without a response has changed the object again.
             false => number(stored) > number(value),
         });
         assert!(is_there, "{name} on {server}: {stored_value:?} at {newest}, {value} at {acknowledged}");

@@ -21,16 +21,16 @@ pub struct Connection {
     sender: SendRequest<Full<Bytes>>,
 }
 
-/// The answer to one request.
+/// The response to one request.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct JsonResponse {
     pub code: StatusCode,
     /// The body as JSON. Null if it is not JSON.
     pub body: Value,
 }
 
 impl Connection {
-    /// Connects to `port` of this machine. `pki` is the folder with the administrator's certificate.
+    /// Connects to `port` of this machine. `pki` is the directory with the administrator's certificate.
     ///
     /// # Panics
     /// When the connection fails.
@@ -42,17 +42,17 @@ impl Connection {
         Self { sender }
     }
 
-    /// Sends a request and reads the whole answer.
+    /// Sends a request and reads the whole response.
     ///
     /// # Panics
     /// When the master has closed the connection.
-    pub async fn send(&mut self, method: Method, path: &str, content_type: &str, body: impl Into<Bytes>) -> Answer {
+    pub async fn send(&mut self, method: Method, path: &str, content_type: &str, body: impl Into<Bytes>) -> JsonResponse {
         self.sender.ready().await.expect("the connection is still usable");
         let request = Request::builder().method(method).uri(path).header("host", "127.0.0.1").header(CONTENT_TYPE, content_type);
         let request = request.body(Full::new(body.into())).expect("the test's request is well formed");
-        let answer = self.sender.send_request(request).await.expect("the connection is still usable");
-        let code = answer.status();
-        let body = answer.into_body().collect().await.expect("the whole answer arrives").to_bytes();
-        Answer { code, body: serde_json::from_slice(&body).unwrap_or_default() }
+        let response = self.sender.send_request(request).await.expect("the connection is still usable");
+        let code = response.status();
+        let body = response.into_body().collect().await.expect("the whole response arrives").to_bytes();
+        JsonResponse { code, body: serde_json::from_slice(&body).unwrap_or_default() }
     }
 }

@@ -13,6 +13,6 @@ use crate::{cluster::Cluster, etcdctl::Etcdctl};
 pub fn access(cluster: &Cluster) -> Access {
     let etcdctl = Etcdctl::new(cluster);
     let identity = Some((Path::new(etcdctl.variable("CERT")), Path::new(etcdctl.variable("KEY"))));
-    let files = Files { authority: Path::new(etcdctl.variable("CACERT")), identity };
+    let files = Files { ca: Path::new(etcdctl.variable("CACERT")), identity };
     Access::with_tls(etcdctl.endpoints(), files).expect("the cluster's certificates are readable")
 }

@@ -61,7 +61,7 @@ impl Etcdctl {
 
     /// Uses a certificate of one of the cluster's processes instead of the administrator's.
     pub fn as_process(self, cluster: &Cluster, process: &str, certificate: &str) -> Self {
-        self.with_certificate(&TlsPaths::in_folder(&cluster.layout().process_pki(process), certificate))
+        self.with_certificate(&TlsPaths::in_dir(&cluster.layout().process_pki(process), certificate))
     }
 
     /// Uses another client certificate.

@@ -31,7 +31,7 @@ mod tests {
     #[test]
     fn the_reason_has_the_place_and_the_message() {
         remember_panics();
-        panic::catch_unwind(|| panic!("no answer")).unwrap_err();
-        assert!(reason().contains(file!()) && reason().ends_with("no answer"), "{}", reason());
+        panic::catch_unwind(|| panic!("no response")).unwrap_err();
+        assert!(reason().contains(file!()) && reason().ends_with("no response"), "{}", reason());
     }
 }

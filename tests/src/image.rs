@@ -41,7 +41,7 @@ pub fn busybox() -> ImageBuilder {
 /// # Panics
 /// When that fails.
 pub fn load_built(cluster: &Cluster, reference: &str, image: &ImageBuilder) {
-    let archive = cluster.folder().join("image.tar");
+    let archive = cluster.dir().join("image.tar");
     image.write_docker_archive(&archive, reference).expect("the archive can be written");
     cluster.trireme(&["image", "load", &archive.to_string_lossy(), "--name", reference]);
     fs::remove_file(archive).expect("the archive was written");
@@ -60,7 +60,7 @@ pub fn load_packaged(cluster: &Cluster, name: &str) {
 /// # Panics
 /// When it has not been built.
 pub fn packaged(name: &str) -> PathBuf {
-    let archive = cache::folder().join("images").join(name).join("image.tar");
+    let archive = cache::dir().join("images").join(name).join("image.tar");
     assert!(archive.is_file(), "{} is missing; run `cargo xtask images {name}`", archive.display());
     archive
 }

@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use crate::{cache, wait::until};
 
 /// How long a test waits for an output.
-pub const PATIENCE: Duration = Duration::from_secs(90);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 /// Each probe starts a process, and must leave CPU time for the cluster.
 const PROBE_PAUSE: Duration = Duration::from_millis(200);
 
@@ -23,7 +23,7 @@ pub struct Kubectl {
     program: PathBuf,
     kubeconfig: PathBuf,
     context: String,
-    /// Its home folder, which contains its discovery cache. Each cluster has its own.
+    /// Its home directory, which contains its discovery cache. Each cluster has its own.
     home: PathBuf,
 }
 
@@ -33,7 +33,7 @@ impl Kubectl {
         Self { program: PathBuf::from("kubectl"), kubeconfig, context: "trireme".to_owned(), home: home.join("kubectl-home") }
     }
 
-    /// The kubectl 1.20 of Debian 12. Downloads it to the cache folder if it is missing.
+    /// The kubectl 1.20 of Debian 12. Downloads it to the cache directory if it is missing.
     ///
     /// # Panics
     /// When the download fails.
@@ -99,9 +99,9 @@ impl Kubectl {
     /// Repeats a command until it succeeds and its output meets the condition. Spaces separate the arguments.
     ///
     /// # Panics
-    /// After [`PATIENCE`].
+    /// After [`WAIT_TIMEOUT`].
     pub async fn until(&self, arguments: &str, holds: impl Fn(&str) -> bool) -> String {
-        until(&format!("the expected output of `kubectl {arguments}`"), PATIENCE, || async {
+        until(&format!("the expected output of `kubectl {arguments}`"), WAIT_TIMEOUT, || async {
             let output = self.run(&arguments.split(' ').collect::<Vec<_>>(), "");
             let printed = text(&output.stdout);
             if output.status.success() && holds(&printed) {
@@ -116,7 +116,7 @@ impl Kubectl {
     /// Waits until a JSONPath template gives this for `objects`, which are arguments of `kubectl get`.
     ///
     /// # Panics
-    /// After [`PATIENCE`].
+    /// After [`WAIT_TIMEOUT`].
     pub async fn until_shows(&self, objects: &str, template: &str, expected: &str) {
         self.until(&format!("get {objects} --output=jsonpath={template}"), |printed| printed == expected).await;
     }
@@ -151,17 +151,17 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// The program that `TRIREME_KUBECTL_OLD` names, or the one in the cache folder.
+/// The program that `TRIREME_KUBECTL_OLD` names, or the one in the cache directory.
 fn old_program() -> PathBuf {
     if let Some(named) = std::env::var_os("TRIREME_KUBECTL_OLD") {
         return PathBuf::from(named);
     }
-    let folder = cache::folder().join("kubectl-old");
-    let program = folder.join("usr/bin/kubectl");
+    let dir = cache::dir().join("kubectl-old");
+    let program = dir.join("usr/bin/kubectl");
     if !program.is_file() {
-        fs::create_dir_all(&folder).expect("the cache folder can be written");
+        fs::create_dir_all(&dir).expect("the cache directory can be written");
         let script = "apt-get download kubernetes-client && dpkg -x kubernetes-client_*.deb . && rm kubernetes-client_*.deb";
-        let output = Command::new("sh").args(["-c", script]).current_dir(&folder).output().expect("sh runs");
+        let output = Command::new("sh").args(["-c", script]).current_dir(&dir).output().expect("sh runs");
         assert!(program.is_file(), "cannot download Debian's package kubernetes-client: {}", text(&output.stderr));
     }
     program

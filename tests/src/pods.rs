@@ -50,7 +50,7 @@ pub fn is_ready(pod: &Pod) -> bool {
 /// The pods of the Deployment `web`.
 ///
 /// # Errors
-/// When the API gives no answer.
+/// When the API gives no response.
 pub async fn list(client: &Client) -> kube::Result<Vec<Pod>> {
     let api: Api<Pod> = Api::default_namespaced(client.clone());
     Ok(api.list(&ListParams::default().labels("app=web")).await?.items)

@@ -18,7 +18,7 @@ where
     let deadline = Instant::now() + timeout;
     loop {
         match probe().await {
-            Ok(answer) => return answer,
+            Ok(response) => return response,
             Err(why) if Instant::now() >= deadline => panic!("not within {timeout:?}: {what}: {why:?}"),
             Err(_) => sleep(POLL).await,
         }

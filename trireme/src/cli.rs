@@ -183,7 +183,7 @@ pub enum Command {
     EncryptInterface { name: String },
     /// Proxy the traffic of Ingresses and Gateways. A node starts this command, and sends it the routes.
     #[command(hide = true)]
-    ServeGateway { folder: PathBuf },
+    ServeGateway { dir: PathBuf },
     /// Print the settings that a master or a node would use, as YAML.
     Config(ConfigArgs),
     /// Create the keys and certificates of a cluster on real machines.
@@ -203,7 +203,7 @@ pub enum Command {
     Manual {
         /// Where to write them, such as `/usr/local/share/man/man1`.
         #[arg(value_name = "DIR")]
-        folder: PathBuf,
+        dir: PathBuf,
     },
     /// Supervise the processes of a local cluster. `up --detach` starts this.
     #[command(hide = true)]
@@ -243,7 +243,7 @@ pub struct MigrateSnapshotArgs {
 #[derive(Debug, Args)]
 pub struct DownArgs {
     #[command(flatten)]
-    pub folder: DataDirArgs,
+    pub dir: DataDirArgs,
     /// Also delete the cluster's directory with all its data. On a terminal, this asks for confirmation.
     #[arg(long)]
     pub purge: bool,
@@ -255,7 +255,7 @@ pub struct DownArgs {
 #[derive(Debug, Args)]
 pub struct StatusArgs {
     #[command(flatten)]
-    pub folder: DataDirArgs,
+    pub dir: DataDirArgs,
     #[arg(short, long, value_enum, default_value_t = OutputFormat::Table)]
     pub output: OutputFormat,
     /// Print shell commands that set up etcdctl for this cluster's store: `eval "$(trireme status --etcdctl-env)"`.
@@ -269,7 +269,7 @@ pub struct ProcessArgs {
     #[arg(required = true, value_name = "NAME")]
     pub names: Vec<String>,
     #[command(flatten)]
-    pub folder: DataDirArgs,
+    pub dir: DataDirArgs,
 }
 
 #[derive(Debug, Args)]
@@ -287,7 +287,7 @@ pub struct CutArgs {
           value_parser = clap::value_parser!(u64).range(1..=60_000))]
     pub delay_ms: Option<u64>,
     #[command(flatten)]
-    pub folder: DataDirArgs,
+    pub dir: DataDirArgs,
 }
 
 #[derive(Debug, Args)]
@@ -295,7 +295,7 @@ pub struct HealArgs {
     /// The zone or machine to reconnect [default: all of them].
     pub name: Option<String>,
     #[command(flatten)]
-    pub folder: DataDirArgs,
+    pub dir: DataDirArgs,
 }
 
 #[derive(Debug, Args)]

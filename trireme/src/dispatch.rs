@@ -27,8 +27,8 @@ pub fn run_command_line(arguments: Vec<OsString>) -> i32 {
 fn run(arguments: Vec<OsString>) -> Result<()> {
     let command = parse(arguments)?;
     trireme_transport::tls::install_provider();
-    if let Command::ServeGateway { folder } = &command {
-        return node::gateway::serve(folder);
+    if let Command::ServeGateway { dir } = &command {
+        return node::gateway::serve(dir);
     }
     let mut runtime = if matches!(command, Command::Master(_)) { threads::of_master() } else { threads::of_command() };
     let runtime = runtime.build().context("cannot start the async runtime")?;
@@ -86,7 +86,7 @@ async fn dispatch(command: Command) -> Result<()> {
             help_pages::print_completions(shell);
             Ok(())
         }
-        Command::Manual { folder } => help_pages::write_manual(&folder),
+        Command::Manual { dir } => help_pages::write_manual(&dir),
         Command::Up { args, security } => up::run(args, &security, now).await,
         Command::Down(args) => down::run(args).await,
         Command::Status(args) => status::run(args).await,
@@ -143,10 +143,10 @@ async fn dispatch(command: Command) -> Result<()> {
             trireme_bench::run(args).await
         }
         Command::Version(args) => version::run(args.output),
-        Command::Supervise(folder) => {
+        Command::Supervise(dir) => {
             logging::start(&LogArgs::to_stderr())?;
             process_limits::raise_open_files();
-            up::supervise(folder, shutdown::on_signals()?).await
+            up::supervise(dir, shutdown::on_signals()?).await
         }
     }
 }

@@ -12,7 +12,7 @@ use trireme_primitives::plural::counted;
 use crate::cli::DownArgs;
 
 pub async fn run(args: DownArgs) -> Result<()> {
-    let layout = Layout::find(args.folder.data_dir.as_deref())?;
+    let layout = Layout::find(args.dir.data_dir.as_deref())?;
     let spec = ClusterSpec::load_existing(&layout)?;
     if args.purge && !args.yes {
         confirm_purge(&layout, &spec)?;
@@ -30,8 +30,6 @@ pub async fn run(args: DownArgs) -> Result<()> {
 fn confirm_purge(layout: &Layout, spec: &ClusterSpec) -> Result<()> {
     let masters = counted(spec.masters.len(), "master");
     let nodes = counted(spec.nodes.len(), "node");
-    let folder = layout.root().display();
-    confirm(&format!(
-        "This deletes {folder}: a cluster of {masters} and {nodes}, with all its objects, volumes, images and keys."
-    ))
+    let dir = layout.root().display();
+    confirm(&format!("This deletes {dir}: a cluster of {masters} and {nodes}, with all its objects, volumes, images and keys."))
 }

@@ -21,7 +21,7 @@ pub fn print_completions(shell: Shell) {
     trireme_output::print(format_args!("{}", String::from_utf8_lossy(&script)));
 }
 
-pub fn write_manual(folder: &Path) -> Result<()> {
-    let written = std::fs::create_dir_all(folder).and_then(|()| clap_mangen::generate_to(visible(), folder));
-    written.with_context(|| format!("cannot write to {}", folder.display()))
+pub fn write_manual(dir: &Path) -> Result<()> {
+    let written = std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(visible(), dir));
+    written.with_context(|| format!("cannot write to {}", dir.display()))
 }

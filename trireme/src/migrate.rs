@@ -18,7 +18,7 @@ use trireme_migrate::{
     served_api::ServedApi,
 };
 use trireme_output::{say, shell_word};
-use trireme_transport::certificates::{create_private_folder, partial};
+use trireme_transport::certificates::{create_private_dir, partial};
 
 use crate::{
     cli::{self, MasterArgs, MigrateArgs, MigrateCommand, MigrateSnapshotArgs},
@@ -71,7 +71,7 @@ async fn save_snapshot(args: MigrateSnapshotArgs, setting_names: &[String], now:
     };
     let work = partial(&file.with_extension("state"));
     remove(&work)?;
-    create_private_folder(&work)?;
+    create_private_dir(&work)?;
     let saving = async {
         let Copied { state, objects, revision } = copy::copy(&cluster, destination, copy, &work.join("copy"), now).await?;
         let path = file.clone();

@@ -12,7 +12,7 @@ use trireme_output::say;
 use crate::cli::{CutArgs, HealArgs};
 
 pub async fn cut(args: CutArgs) -> Result<()> {
-    let layout = Layout::find(args.folder.data_dir.as_deref())?;
+    let layout = Layout::find(args.dir.data_dir.as_deref())?;
     ClusterSpec::load_existing(&layout)?;
     let cut = match args.delay_ms {
         Some(millis) => Cut::Slow { millis },
@@ -30,7 +30,7 @@ pub async fn cut(args: CutArgs) -> Result<()> {
 }
 
 pub async fn heal(args: HealArgs) -> Result<()> {
-    let layout = Layout::find(args.folder.data_dir.as_deref())?;
+    let layout = Layout::find(args.dir.data_dir.as_deref())?;
     ClusterSpec::load_existing(&layout)?;
     let processes = ask(&layout, &Request::Heal { name: args.name }).await?.ok_or_else(|| layout.not_running())?;
     if processes.is_empty() {

@@ -12,7 +12,7 @@ use crate::cli::ProcessArgs;
 
 /// Has the supervisor act on the processes, and prints what it did.
 pub async fn run(args: ProcessArgs, action: Action) -> Result<()> {
-    let layout = Layout::find(args.folder.data_dir.as_deref())?;
+    let layout = Layout::find(args.dir.data_dir.as_deref())?;
     let spec = ClusterSpec::load_existing(&layout)?;
     // A misspelt name must change nothing.
     for name in &args.names {

@@ -27,7 +27,8 @@ pub fn raise_open_files() {
 
 pub fn prepare_agent() {
     raise_open_files();
-    // Containers that are not root must read what the agent creates for them. It gives its private folders their modes itself.
+    // Containers that are not root must read what the agent creates for them. It gives its private directories their modes
+    // itself.
     umask(Mode::S_IWGRP | Mode::S_IWOTH);
     if let Err(error) = std::fs::write("/proc/self/oom_score_adj", AGENT_OOM_SCORE_ADJ) {
         debug!(%error, "failed to protect the agent from the OOM killer");

@@ -34,7 +34,7 @@ use trireme_placement::nodes::is_ready;
 use trireme_primitives::plural::counted;
 use trireme_transport::{
     certificates::{
-        Certificate, KeyFolder, {self},
+        Certificate, KeyDir, {self},
     },
     tls,
 };
@@ -54,9 +54,9 @@ const READY_TIMEOUT: Duration = Duration::from_secs(180);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Starts or resumes the cluster of a folder.
+/// Starts or resumes the cluster of a directory.
 pub async fn run(args: UpArgs, security: &SecuritySettings, now: Timestamp) -> Result<()> {
-    let layout = Layout::find(args.folder.data_dir.as_deref())?;
+    let layout = Layout::find(args.dir.data_dir.as_deref())?;
     layout.check_socket_path()?;
     parse_api_switches(&args.api_switches)?;
     for part in args.disable.iter().flatten() {
@@ -78,7 +78,7 @@ pub async fn run(args: UpArgs, security: &SecuritySettings, now: Timestamp) -> R
         let down = layout.command("down");
         ensure!(new_security.is_none(), "the cluster runs with other security settings; stop it with `{down}` first");
         ensure!(new_scheduler_config.is_none(), "the cluster runs with another --scheduler-config; stop it with `{down}` first");
-        let admin = Certificate::parse(&KeyFolder::new(&layout.pki()).read("admin")?.certificate)?;
+        let admin = Certificate::parse(&KeyDir::new(&layout.pki()).read("admin")?.certificate)?;
         if let Some(why) = admin.not_valid_yet(now) {
             bail!("a certificate of the cluster cannot be used: {why}; after `{down}`, the next start replaces the certificates");
         }
@@ -150,8 +150,8 @@ async fn start_supervisor(layout: &Layout, spec: &ClusterSpec) -> Result<()> {
 }
 
 /// `trireme supervise`: the supervisor that `up --detach` starts.
-pub async fn supervise(folder: DataDirArgs, shutdown: CancellationToken) -> Result<()> {
-    let layout = Layout::find(folder.data_dir.as_deref())?;
+pub async fn supervise(dir: DataDirArgs, shutdown: CancellationToken) -> Result<()> {
+    let layout = Layout::find(dir.data_dir.as_deref())?;
     let spec = ClusterSpec::load_existing(&layout)?;
     let lock = Lock::take(&layout)?;
     let lock = lock.with_context(|| format!("the cluster in {} has a supervisor already", layout.root().display()))?;

@@ -1,4 +1,4 @@
-//! The questions that expressions ask the authorizer, and its answers.
+//! The questions that expressions ask the authorizer, and its responses.
 
 /// A question to the authorizer. Parts that the expression has not set are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

@@ -4,7 +4,7 @@ use crate::{
     ast::{Expr, Literal, Node},
     error::Issue,
     evaluator,
-    library::interpolation::{self, Piece},
+    library::interpolation::{self, FormatPart},
     meter::Meter,
     pattern::Pattern,
     scope::Scope,
@@ -85,8 +85,8 @@ fn check_format(call: &Expr) -> Result<(), Issue> {
     };
     let arguments = &call.operands[1].operands;
     let mut used = 0;
-    for piece in interpolation::pieces(template) {
-        let Piece::Clause(clause) = piece.map_err(|message| Issue::new(call.at, message))? else { continue };
+    for part in interpolation::parts(template) {
+        let FormatPart::Clause(clause) = part.map_err(|message| Issue::new(call.at, message))? else { continue };
         let argument = arguments.get(used).ok_or_else(|| Issue::new(call.at, format!("index {used} out of range")))?;
         clause.check(argument.ty.name()).map_err(|message| Issue::new(argument.at, message))?;
         used += 1;

@@ -43,7 +43,7 @@ pub(crate) fn call_or_macro(at: usize, name: &str, style: CallStyle, mut operand
     let found = MACROS
         .iter()
         .find(|(known, arguments, ..)| style == CallStyle::Method && *known == name && arguments.contains(&(operands.len() - 1)));
-    let Some(&(_, _, count, kind, complaint)) = found else {
+    let Some(&(_, _, count, kind, problem)) = found else {
         return Ok(Expr::call(at, name, style, operands));
     };
     let mut variables = Vec::new();
@@ -53,7 +53,7 @@ pub(crate) fn call_or_macro(at: usize, name: &str, style: CallStyle, mut operand
                 return Err(Issue::new(argument.at, format!("duplicate variable name: {name}")));
             }
             Node::Name(name) => variables.push(name),
-            _ => return Err(Issue::new(argument.at, complaint)),
+            _ => return Err(Issue::new(argument.at, problem)),
         }
     }
     if name == "filter" {

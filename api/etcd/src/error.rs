@@ -91,7 +91,7 @@ pub enum EtcdError {
     MissingLeaderKey,
     /// The response is larger than any client accepts. The text is that of grpc-go.
     #[error("grpc: trying to send message larger than max ({bytes} vs. {limit})")]
-    AnswerTooLarge { bytes: u64, limit: u64 },
+    ResponseTooLarge { bytes: u64, limit: u64 },
     /// etcd supports the request, and Trireme deliberately does not.
     #[error("etcdserver: {0}")]
     NotSupported(&'static str),
@@ -119,7 +119,7 @@ impl EtcdError {
             | Self::MissingLeaderKey
             | Self::Invalid(_) => Code::InvalidArgument,
             Self::Compacted | Self::FutureRevision | Self::LeaseTtlTooLarge => Code::OutOfRange,
-            Self::NoSpace | Self::TooManyRequests | Self::AnswerTooLarge { .. } => Code::ResourceExhausted,
+            Self::NoSpace | Self::TooManyRequests | Self::ResponseTooLarge { .. } => Code::ResourceExhausted,
             Self::LeaseNotFound | Self::MemberNotFound => Code::NotFound,
             Self::LeaseExists
             | Self::AuthNotEnabled

@@ -259,8 +259,8 @@ impl Resource {
         self.plural == name.plural() && self.group == name.group()
     }
 
-    /// Whether both are versions of one kind, and its definition has not changed between them.
-    pub fn has_definition_of(&self, other: &Self) -> bool {
+    /// Whether both are versions of one kind, and its CRD has not changed between them.
+    pub fn has_crd_of(&self, other: &Self) -> bool {
         self.storage.as_ref().map(Arc::as_ptr) == other.storage.as_ref().map(Arc::as_ptr)
     }
 

@@ -42,7 +42,7 @@ pub enum Reason {
     TooManyRequests,
     Unauthorized,
     UnsupportedMediaType,
-    /// Left out of the answer.
+    /// Left out of the response.
     Unknown,
 }
 

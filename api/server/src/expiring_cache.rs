@@ -1,4 +1,4 @@
-//! A cache of limited size for verified tokens and the answers of webhooks. Its keys are hashes, so it holds no credentials.
+//! A cache of limited size for verified tokens and the responses of webhooks. Its keys are hashes, so it holds no credentials.
 
 use std::collections::HashMap;
 

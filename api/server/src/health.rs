@@ -20,7 +20,7 @@ struct Check {
 }
 
 /// Runs the checks of an endpoint, or the requested one.
-pub async fn answer(server: &ApiServer, route: HealthRoute, query: Query) -> Response<ResponseBody> {
+pub async fn respond(server: &ApiServer, route: HealthRoute, query: Query) -> Response<ResponseBody> {
     let mut checks = checks(server, route.endpoint).await;
     if let Some(name) = &route.check {
         checks.retain(|check| check.name == name.as_str());

@@ -35,7 +35,7 @@ impl ApiServer {
 
 impl ApiService {
     /// Not generic, so that the steps of a request are compiled only in this crate.
-    fn answer(&self, request: Request<RequestBody>) -> BoxFuture<'static, Result<Response<ResponseBody>, Infallible>> {
+    fn respond(&self, request: Request<RequestBody>) -> BoxFuture<'static, Result<Response<ResponseBody>, Infallible>> {
         let Self { server, context } = self.clone();
         Box::pin(async move { Ok(server.handle(context, request).await) })
     }
@@ -55,6 +55,6 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        self.answer(request.map(|body| body.map_err(BodyError::new).boxed_unsync()))
+        self.respond(request.map(|body| body.map_err(BodyError::new).boxed_unsync()))
     }
 }

@@ -3,11 +3,11 @@
 //! have special subresources or admission. Start with [`ApiServer`], then read [`handle`](mod@handle), which lists the steps of a
 //! request, then any file in `verbs/`.
 //!
-//! `docs/architecture.md` has a table of the folders.
+//! `docs/architecture.md` has a table of the directories.
 //!
-//! - **Invariant**: the same request gets the same answer as from kube-apiserver, or the difference has a reason in
+//! - **Invariant**: the same request gets the same response as from kube-apiserver, or the difference has a reason in
 //!   `api/server/tests/api/parity/`.
-//! - **Invariant**: the verbs name no kind. `handle` names the groups of definitions, of custom metrics, and of the rules for other
+//! - **Invariant**: the verbs name no kind. `handle` names the groups of CRDs, of custom metrics, and of the rules for other
 //!   requests.
 //! - **Invariant**: no request keeps a thread of the async runtime busy for more than a moment, or needs more time or memory than
 //!   its size justifies.

@@ -80,7 +80,7 @@ impl RequestLabels {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct AnswerLabels {
+struct ResponseLabels {
     code: u16,
     #[prometheus(flatten)]
     request: RequestLabels,
@@ -107,8 +107,8 @@ struct ResourceLabels {
 /// The metrics of one server.
 pub struct Metrics {
     registry: Mutex<Registry>,
-    requests: Family<AnswerLabels, Counter>,
-    terminations: Family<AnswerLabels, Counter>,
+    requests: Family<ResponseLabels, Counter>,
+    terminations: Family<ResponseLabels, Counter>,
     own_requests: Family<OwnRequestLabels, Counter>,
     certificate_lifetimes: Histogram,
     durations: Family<RequestLabels, Histogram, fn() -> Histogram>,
@@ -205,16 +205,16 @@ impl Metrics {
         InFlight(gauge)
     }
 
-    /// Counts an answer, if the request was for a resource.
+    /// Counts a response, if the request was for a resource.
     pub fn observe(&self, labels: &RequestLabels, code: u16, took: Duration) {
         if labels.verb.is_empty() {
             return;
         }
-        let answer = AnswerLabels { code, request: labels.clone() };
-        self.requests.get_or_create(&answer).inc();
+        let response = ResponseLabels { code, request: labels.clone() };
+        self.requests.get_or_create(&response).inc();
         // An eviction gets 429 from its disruption budget.
         if code == 504 || code == 429 && labels.subresource != "eviction" {
-            self.terminations.get_or_create(&answer).inc();
+            self.terminations.get_or_create(&response).inc();
         }
         self.durations.get_or_create(labels).observe(took.as_secs_f64());
     }

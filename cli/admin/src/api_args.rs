@@ -14,7 +14,7 @@ use crate::installed;
 #[derive(Debug, Args)]
 pub struct ApiArgs {
     #[command(flatten)]
-    pub folder: DataDirArgs,
+    pub dir: DataDirArgs,
     /// Use the current context of this kubeconfig instead of this machine's cluster.
     #[arg(long, value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,
@@ -23,7 +23,7 @@ pub struct ApiArgs {
 impl ApiArgs {
     /// For this machine's cluster, the client fails over between the masters.
     pub async fn connect(&self) -> Result<Client> {
-        if self.kubeconfig.is_none() && installed::is_meant(&self.folder) {
+        if self.kubeconfig.is_none() && installed::is_meant(&self.dir) {
             let tls = tls::client(&installed::admin_paths()?)?;
             return client::connect(installed::masters()?.iter().map(|master| master.api().to_string()).collect(), tls);
         }
@@ -34,10 +34,10 @@ impl ApiArgs {
         if let Some(path) = &self.kubeconfig {
             return client::kubeconfig::load(path, None).await;
         }
-        let path = if installed::is_meant(&self.folder) {
+        let path = if installed::is_meant(&self.dir) {
             installed::admin_paths().map(|_| installed::KUBECONFIG.into())?
         } else {
-            let layout = Layout::find(self.folder.data_dir.as_deref())?;
+            let layout = Layout::find(self.dir.data_dir.as_deref())?;
             ClusterSpec::load_existing(&layout)?;
             layout.kubeconfig()
         };

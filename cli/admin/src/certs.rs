@@ -1,4 +1,4 @@
-//! `trireme certs`: shows and renews certificates, of a local cluster or in a folder.
+//! `trireme certs`: shows and renews certificates, of a local cluster or in a directory.
 
 use std::{
     io::IsTerminal,
@@ -19,7 +19,7 @@ use trireme_localcluster::{
 };
 use trireme_output::{OutputFormat, remark, say};
 use trireme_transport::certificates::{
-    Authority, Certificate, KeyFolder, Lifetime, read_credentials,
+    Certificate, CertificateAuthority, KeyDir, Lifetime, read_credentials,
     renew::{Renewal, Renewed, Which},
     write_private,
 };
@@ -27,8 +27,8 @@ use trireme_transport::certificates::{
 use crate::installed;
 
 const DAY_SECONDS: i64 = 24 * 3600;
-/// Warn this long before the authority expires. Replacing it takes time, because every certificate must be replaced with it.
-const AUTHORITY_WARNING_DAYS: i64 = 365;
+/// Warn this long before the CA expires. Replacing it takes time, because every certificate must be replaced with it.
+const CA_WARNING_DAYS: i64 = 365;
 
 #[derive(Debug, Args)]
 pub struct CertsArgs {
@@ -102,7 +102,8 @@ struct Row {
     /// In whole days; negative after it has expired.
     days_left: i64,
     seconds_left: i64,
-    authority: String,
+    #[serde(rename = "authority")]
+    ca: String,
     key: KeyState,
     /// What is wrong now, or will be soon.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -113,7 +114,7 @@ struct Row {
 #[serde(rename_all = "kebab-case")]
 enum KeyState {
     Fits,
-    /// There is no key file, which is right for a copy of the authority's certificate.
+    /// There is no key file, which is right for a copy of the CA's certificate.
     Absent,
     DoesNotFit,
 }
@@ -131,34 +132,35 @@ fn load_local_cluster(args: &DataDirArgs) -> Result<(Layout, ClusterSpec)> {
     Ok((layout, spec))
 }
 
-/// The folders with certificates, each with the name of its owner.
-fn folders_by_owner(args: &LocationArgs) -> Result<Vec<(String, PathBuf)>> {
+/// The directories with certificates, each with the name of its owner.
+fn dirs_by_owner(args: &LocationArgs) -> Result<Vec<(String, PathBuf)>> {
     let Some(root) = &args.pki_dir() else {
         let (layout, spec) = load_local_cluster(&args.local)?;
-        return Ok(pki::folders(&layout, &spec));
+        return Ok(pki::dirs(&layout, &spec));
     };
-    let mut folders = vec![("admin".to_owned(), root.clone())];
+    let mut dirs = vec![("admin".to_owned(), root.clone())];
     for entry in std::fs::read_dir(root).with_context(|| format!("cannot read {}", root.display()))? {
         let path = entry.with_context(|| format!("cannot read {}", root.display()))?.path();
         if path.is_dir() && path.join("ca.crt").exists() {
             let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-            folders.push((name, path));
+            dirs.push((name, path));
         }
     }
-    folders.sort_by(|left, right| left.1.cmp(&right.1));
-    Ok(folders)
+    dirs.sort_by(|left, right| left.1.cmp(&right.1));
+    Ok(dirs)
 }
 
 fn status(args: &StatusArgs, now: Timestamp) -> Result<()> {
     let mut rows = Vec::new();
-    for (_, folder) in folders_by_owner(&args.location)? {
-        let files = KeyFolder::new(&folder);
+    for (_, dir) in dirs_by_owner(&args.location)? {
+        let files = KeyDir::new(&dir);
         let ca = files.certificate("ca");
         let authority = trireme_text::read_file(&ca).with_context(|| format!("cannot read {}", ca.display()))?;
-        let authorities = Certificate::parse_all(&authority).with_context(|| format!("{} is not a certificate", ca.display()))?;
+        let ca_certificates =
+            Certificate::parse_all(&authority).with_context(|| format!("{} is not a certificate", ca.display()))?;
         let names = std::iter::once("ca".to_owned()).chain(files.names()?);
         for name in names {
-            rows.push(describe(&files, &name, &authorities, now)?);
+            rows.push(describe(&files, &name, &ca_certificates, now)?);
         }
     }
     match args.output {
@@ -168,7 +170,7 @@ fn status(args: &StatusArgs, now: Timestamp) -> Result<()> {
     Ok(())
 }
 
-fn describe(files: &KeyFolder, name: &str, authorities: &[Certificate], now: Timestamp) -> Result<Row> {
+fn describe(files: &KeyDir, name: &str, ca_certificates: &[Certificate], now: Timestamp) -> Result<Row> {
     let file = files.certificate(name);
     let key_file = files.key(name);
     let text = trireme_text::read_file(&file).with_context(|| format!("cannot read {}", file.display()))?;
@@ -178,20 +180,20 @@ fn describe(files: &KeyFolder, name: &str, authorities: &[Certificate], now: Tim
         Err(_) if !key_file.exists() => KeyState::Absent,
         Err(_) => KeyState::DoesNotFit,
     };
-    let is_authority = name == "ca";
+    let is_ca = name == "ca";
     let seconds_left = certificate.left_seconds(now);
-    let is_signed = is_authority || authorities.iter().any(|authority| certificate.is_signed_by(authority));
+    let is_signed = is_ca || ca_certificates.iter().any(|ca| certificate.is_signed_by(ca));
     let warning = if !is_signed {
         Some("it is not signed by the ca.crt in the same directory".to_owned())
-    } else if key == KeyState::DoesNotFit || (key == KeyState::Absent && !is_authority) {
+    } else if key == KeyState::DoesNotFit || (key == KeyState::Absent && !is_ca) {
         Some("its key is missing or belongs to another certificate".to_owned())
     } else if let Some(why) = certificate.not_valid_yet(now) {
         Some(why)
     } else if seconds_left <= 0 {
         Some("it has expired".to_owned())
-    } else if is_authority && seconds_left < AUTHORITY_WARNING_DAYS * DAY_SECONDS {
+    } else if is_ca && seconds_left < CA_WARNING_DAYS * DAY_SECONDS {
         Some("the CA expires soon, and every certificate with it: replace it (`trireme rotate-authority`)".to_owned())
-    } else if !is_authority && certificate.is_due(now) {
+    } else if !is_ca && certificate.is_due(now) {
         Some("it is due for renewal".to_owned())
     } else {
         None
@@ -204,7 +206,7 @@ fn describe(files: &KeyFolder, name: &str, authorities: &[Certificate], now: Tim
         not_after: certificate.not_after.to_string(),
         days_left: seconds_left.div_euclid(DAY_SECONDS),
         seconds_left,
-        authority: certificate.issuer_text.clone(),
+        ca: certificate.issuer_text.clone(),
         key,
         warning,
         file,
@@ -229,7 +231,7 @@ fn print(rows: &[Row]) {
             row.subject.clone(),
             row.not_after.clone(),
             row.days_left.to_string(),
-            row.authority.clone(),
+            row.ca.clone(),
             key.to_owned(),
             row.names.join(","),
         ]);
@@ -243,9 +245,9 @@ fn print(rows: &[Row]) {
 }
 
 fn renew(args: &RenewArgs, now: Timestamp) -> Result<()> {
-    let folders = folders_by_owner(&args.location)?;
-    if let Some(unknown) = args.names.iter().find(|name| folders.iter().all(|(owner, _)| owner != *name)) {
-        let owners: Vec<&str> = folders.iter().map(|(owner, _)| owner.as_str()).collect();
+    let dirs = dirs_by_owner(&args.location)?;
+    if let Some(unknown) = args.names.iter().find(|name| dirs.iter().all(|(owner, _)| owner != *name)) {
+        let owners: Vec<&str> = dirs.iter().map(|(owner, _)| owner.as_str()).collect();
         bail!("there are no certificates for `{unknown}`; there are certificates for {}", owners.join(", "));
     }
     let which = if args.due { Which::Due } else { Which::All };
@@ -255,7 +257,7 @@ fn renew(args: &RenewArgs, now: Timestamp) -> Result<()> {
             let (layout, spec) = load_local_cluster(&args.location.local)?;
             pki::renew(&layout, &spec, &args.names, which, lifetime, now)?
         }
-        Some(root) => renew_folder(args, root, &folders, which, lifetime, now)?,
+        Some(root) => renew_dir(args, root, &dirs, which, lifetime, now)?,
     };
     for path in &renewed.files {
         say!("renewed {}", path.display());
@@ -269,26 +271,26 @@ fn renew(args: &RenewArgs, now: Timestamp) -> Result<()> {
     Ok(())
 }
 
-/// Renews certificates in a folder for real machines. The authority's key must be on this machine.
-fn renew_folder(
+/// Renews certificates in a directory for real machines. The CA's key must be on this machine.
+fn renew_dir(
     args: &RenewArgs,
     root: &Path,
-    folders: &[(String, PathBuf)],
+    dirs: &[(String, PathBuf)],
     which: Which,
     lifetime: Option<Lifetime>,
     now: Timestamp,
 ) -> Result<Renewed> {
     let authority_dir = args.authority_dir.as_deref().unwrap_or(root);
-    let authority = Authority::load(authority_dir)
+    let ca = CertificateAuthority::load(authority_dir)
         .context("the CA's key is needed to renew certificates; specify its directory with --authority-dir")?;
-    let _lock = KeyFolder::new(authority_dir).lock()?;
-    let admin = KeyFolder::new(root);
+    let _lock = KeyDir::new(authority_dir).lock()?;
+    let admin = KeyDir::new(root);
     let old_admin = admin.read("admin").ok();
-    let renewal = Renewal { authority: &authority, which, lifetime, now };
+    let renewal = Renewal { ca: &ca, which, lifetime, now };
     let mut renewed = Renewed::default();
-    for (owner, folder) in folders {
+    for (owner, dir) in dirs {
         if args.names.is_empty() || args.names.contains(owner) {
-            renewal.folder(folder, &KeyFolder::new(folder).names()?, &mut renewed);
+            renewal.dir(dir, &KeyDir::new(dir).names()?, &mut renewed);
         }
     }
     if let Some(path) = &args.kubeconfig {

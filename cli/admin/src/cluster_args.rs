@@ -21,7 +21,7 @@ use crate::{
 #[derive(Clone, Debug, Args)]
 pub struct ClusterArgs {
     #[command(flatten)]
-    pub folder: DataDirArgs,
+    pub dir: DataDirArgs,
     /// The etcd API endpoints of masters on real machines, as `https://host:2379`, separated by commas [default: the masters of
     /// the local cluster].
     #[arg(long, env = "TRIREME_ENDPOINTS", value_name = "URLS", value_delimiter = ',')]
@@ -58,10 +58,10 @@ impl ClusterArgs {
             return Ok(format!("trireme {words}"));
         }
         if self.endpoints.is_empty() {
-            return Ok(Layout::find(self.folder.data_dir.as_deref())?.command(words));
+            return Ok(Layout::find(self.dir.data_dir.as_deref())?.command(words));
         }
         let mut command = format!("trireme {words} --endpoints {}", shell_word(&self.endpoints.join(",")));
-        let paths = [("data-dir", &self.folder.data_dir), ("cacert", &self.cacert), ("cert", &self.cert), ("key", &self.key)];
+        let paths = [("data-dir", &self.dir.data_dir), ("cacert", &self.cacert), ("cert", &self.cert), ("key", &self.key)];
         for (flag, path) in paths {
             if let Some(path) = path {
                 command.push_str(&format!(" --{flag} {}", shell_word(&path.to_string_lossy())));
@@ -71,26 +71,26 @@ impl ClusterArgs {
     }
 
     fn is_about_this_machine(&self) -> bool {
-        self.endpoints.is_empty() && self.cert.is_none() && installed::is_meant(&self.folder)
+        self.endpoints.is_empty() && self.cert.is_none() && installed::is_meant(&self.dir)
     }
 
     pub fn select(&self) -> Result<SelectedCluster> {
         if self.is_about_this_machine() {
             return Ok(SelectedCluster::Remote(installed::etcd_client()?));
         }
-        let layout = Layout::find(self.folder.data_dir.as_deref())?;
+        let layout = Layout::find(self.dir.data_dir.as_deref())?;
         let credentials = match (&self.cacert, &self.cert, &self.key) {
             (Some(ca), Some(certificate), Some(key)) => {
                 TlsPaths { ca: ca.clone(), certificate: certificate.clone(), key: key.clone() }
             }
-            _ if installed::is_meant(&self.folder) => installed::admin_paths()?,
+            _ if installed::is_meant(&self.dir) => installed::admin_paths()?,
             _ => certificates::admin_paths(&layout.pki()),
         };
         if self.endpoints.is_empty() {
             let spec = ClusterSpec::load(&layout)?.with_context(|| {
-                let folder = layout.root().display();
+                let dir = layout.root().display();
                 let up = layout.command("up");
-                format!("{folder} holds no cluster; start one with `{up}`, or name masters elsewhere with --endpoints")
+                format!("{dir} holds no cluster; start one with `{up}`, or name masters elsewhere with --endpoints")
             })?;
             let endpoints = spec.masters.iter().map(|master| endpoint(&spec, master)).collect();
             return Ok(SelectedCluster::Local(Box::new(LocalCluster {

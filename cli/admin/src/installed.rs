@@ -12,7 +12,7 @@ use trireme_transport::certificates::{self, TlsPaths, write_private};
 
 use crate::etcd_client::{Endpoint, EtcdClient};
 
-pub const FOLDER: &str = "/etc/trireme";
+pub const DIR: &str = "/etc/trireme";
 pub const PKI: &str = "/etc/trireme/pki";
 pub const KUBECONFIG: &str = "/etc/trireme/admin.kubeconfig";
 /// Says what this machine is. It exists from the first step of `init` or `join` to the last one of `reset`.
@@ -50,10 +50,10 @@ impl Master {
     }
 }
 
-/// Whether a command is about this machine's cluster: it names no folder, and the default one has no local cluster.
-pub fn is_meant(folder: &DataDirArgs) -> bool {
+/// Whether a command is about this machine's cluster: it names no directory, and the default one has no local cluster.
+pub fn is_meant(dir: &DataDirArgs) -> bool {
     let has_local_cluster = || Layout::find(None).is_ok_and(|layout| layout.spec().exists());
-    folder.data_dir.is_none() && Path::new(DESCRIPTION).exists() && !has_local_cluster()
+    dir.data_dir.is_none() && Path::new(DESCRIPTION).exists() && !has_local_cluster()
 }
 
 pub fn check_root() -> Result<()> {

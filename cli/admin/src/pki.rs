@@ -14,7 +14,9 @@ use trireme_localcluster::{
     pki::API_SERVICE_ADDRESS,
 };
 use trireme_output::say;
-use trireme_transport::certificates::{Authority, CertificateChange, CertificateIssuer, FileChange, KeyFolder, write_private};
+use trireme_transport::certificates::{
+    CertificateAuthority, CertificateChange, CertificateIssuer, FileChange, KeyDir, write_private,
+};
 
 #[derive(Debug, Args)]
 pub struct PkiArgs {
@@ -111,32 +113,32 @@ pub fn run(args: &PkiArgs, now: Timestamp) -> Result<()> {
 }
 
 fn create_master(args: &PkiMasterArgs, now: Timestamp) -> Result<()> {
-    let authority = Authority::open(&args.authority_dir, now)?;
-    let _lock = KeyFolder::new(&args.authority_dir).lock()?;
-    let folder = args.authority_dir.join(&args.name);
-    let issuing = issuing(&authority, args.lifetime, now);
+    let ca = CertificateAuthority::open(&args.authority_dir, now)?;
+    let _lock = KeyDir::new(&args.authority_dir).lock()?;
+    let dir = args.authority_dir.join(&args.name);
+    let issuing = issuing(&ca, args.lifetime, now);
     let addresses = [args.addresses.as_slice(), &[args.service_address]].concat();
-    say_reissued(&issuing.master(&folder, &args.name, &args.cluster_id, &addresses, &args.dns_names)?);
-    say_next_step(&folder, &args.name);
+    say_reissued(&issuing.master(&dir, &args.name, &args.cluster_id, &addresses, &args.dns_names)?);
+    say_next_step(&dir, &args.name);
     Ok(())
 }
 
 fn create_node(args: &PkiNodeArgs, now: Timestamp) -> Result<()> {
-    let authority = Authority::load(&args.authority_dir)?;
-    let _lock = KeyFolder::new(&args.authority_dir).lock()?;
-    let folder = args.authority_dir.join(&args.name);
-    say_reissued(&issuing(&authority, args.lifetime, now).node(&folder, &args.name, &args.addresses)?);
-    say_next_step(&folder, &args.name);
+    let ca = CertificateAuthority::load(&args.authority_dir)?;
+    let _lock = KeyDir::new(&args.authority_dir).lock()?;
+    let dir = args.authority_dir.join(&args.name);
+    say_reissued(&issuing(&ca, args.lifetime, now).node(&dir, &args.name, &args.addresses)?);
+    say_next_step(&dir, &args.name);
     Ok(())
 }
 
 fn create_admin(args: &PkiAdminArgs, now: Timestamp) -> Result<()> {
-    let authority = Authority::load(&args.authority_dir)?;
-    let files = KeyFolder::new(&args.authority_dir);
+    let ca = CertificateAuthority::load(&args.authority_dir)?;
+    let files = KeyDir::new(&args.authority_dir);
     let _lock = files.lock()?;
-    say_reissued(&[issuing(&authority, args.lifetime, now).admin(&args.authority_dir)?]);
+    say_reissued(&[issuing(&ca, args.lifetime, now).admin(&args.authority_dir)?]);
     let servers = [Server { context: "trireme".to_owned(), url: args.server.clone() }];
-    let text = kubeconfig::merge(&kubeconfig::read(&args.output)?, &servers, authority.certificate(), &files.read("admin")?);
+    let text = kubeconfig::merge(&kubeconfig::read(&args.output)?, &servers, ca.certificate(), &files.read("admin")?);
     let text = text.with_context(|| format!("{} is not a kubeconfig", args.output.display()))?;
     write_private(&args.output, text.as_bytes())?;
     say!("{} is the administrator's kubeconfig", args.output.display());
@@ -144,16 +146,16 @@ fn create_admin(args: &PkiAdminArgs, now: Timestamp) -> Result<()> {
 }
 
 fn create_etcd_client(args: &PkiEtcdClientArgs, now: Timestamp) -> Result<()> {
-    let authority = Authority::load(&args.authority_dir)?;
-    let _lock = KeyFolder::new(&args.authority_dir).lock()?;
-    let folder = args.authority_dir.join(&args.name);
-    say_reissued(&[issuing(&authority, args.lifetime, now).etcd_client(&folder, &args.name, &args.prefix)?]);
-    say!("give the files in {} to {}", folder.display(), args.name);
+    let ca = CertificateAuthority::load(&args.authority_dir)?;
+    let _lock = KeyDir::new(&args.authority_dir).lock()?;
+    let dir = args.authority_dir.join(&args.name);
+    say_reissued(&[issuing(&ca, args.lifetime, now).etcd_client(&dir, &args.name, &args.prefix)?]);
+    say!("give the files in {} to {}", dir.display(), args.name);
     Ok(())
 }
 
-fn issuing<'a>(authority: &'a Authority, lifetime: LifetimeArgs, now: Timestamp) -> CertificateIssuer<'a> {
-    CertificateIssuer { authority, lifetime: lifetime.lifetime().unwrap_or_default(), now }
+fn issuing<'a>(ca: &'a CertificateAuthority, lifetime: LifetimeArgs, now: Timestamp) -> CertificateIssuer<'a> {
+    CertificateIssuer { ca, lifetime: lifetime.lifetime().unwrap_or_default(), now }
 }
 
 /// Prints which certificates were replaced, and why.
@@ -165,6 +167,6 @@ fn say_reissued(changes: &[FileChange]) {
     }
 }
 
-fn say_next_step(folder: &Path, name: &str) {
-    say!("copy {} to the machine of {name}, and specify it there with --pki-dir", folder.display());
+fn say_next_step(dir: &Path, name: &str) {
+    say!("copy {} to the machine of {name}, and specify it there with --pki-dir", dir.display());
 }

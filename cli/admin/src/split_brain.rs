@@ -9,7 +9,7 @@ use serde::Deserialize;
 use tokio::time::sleep;
 use trireme_localcluster::probe;
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A leader that was cut off notices within a second. Until then, its successor is a second leader, which does no harm.
 const CONFIRMATION_DELAY: Duration = Duration::from_secs(3);
 
@@ -25,7 +25,8 @@ struct MasterView {
 struct MemberView {
     node_id: u64,
     /// The random id of the member's data directory. It never changes within one history.
-    folder: Option<u64>,
+    #[serde(rename = "folder")]
+    dir: Option<u64>,
 }
 
 /// Asks the masters with these API addresses. Those that do not answer are left out.
@@ -42,8 +43,8 @@ pub async fn check(masters: &[SocketAddr], tls: &Arc<ClientConfig>) -> Result<()
 }
 
 async fn fetch_views(masters: &[SocketAddr], tls: &Arc<ClientConfig>) -> Vec<MasterView> {
-    let answers = join_all(masters.iter().map(|api| probe::get(*api, tls, "/trireme/v1/status", ANSWER_TIMEOUT))).await;
-    answers.into_iter().flatten().filter_map(|(_, body)| serde_json::from_slice(&body).ok()).collect()
+    let responses = join_all(masters.iter().map(|api| probe::get(*api, tls, "/trireme/v1/status", RESPONSE_TIMEOUT))).await;
+    responses.into_iter().flatten().filter_map(|(_, body)| serde_json::from_slice(&body).ok()).collect()
 }
 
 fn find_split(views: &[MasterView]) -> Option<String> {
@@ -66,7 +67,7 @@ fn share_history(one: &MasterView, other: &MasterView) -> bool {
     let mut is_related = one.members.is_empty() || other.members.is_empty();
     for member in &one.members {
         let Some(same) = other.members.iter().find(|candidate| candidate.node_id == member.node_id) else { continue };
-        if member.folder.is_some() && same.folder.is_some() && member.folder != same.folder {
+        if member.dir.is_some() && same.dir.is_some() && member.dir != same.dir {
             return false;
         }
         is_related = true;
@@ -79,7 +80,7 @@ mod tests {
     use super::*;
 
     fn view(name: &str, role: &str, members: &[(u64, Option<u64>)]) -> MasterView {
-        let members = members.iter().map(|&(node_id, folder)| MemberView { node_id, folder }).collect();
+        let members = members.iter().map(|&(node_id, dir)| MemberView { node_id, dir }).collect();
         MasterView { name: name.to_owned(), role: role.to_owned(), members }
     }
 

@@ -1,5 +1,5 @@
-//! The shortest way from a write to a watch that this machine allows: the messages and syncs of three members, and nothing else. No TLS,
-//! HTTP, JSON, Raft library or database. As in `watch-1` of `trireme bench api`, the client talks to a follower.
+//! The shortest way from a write to a watch that this machine allows: the messages and syncs of three members, and nothing else.
+//! No TLS, HTTP, JSON, Raft library or database. As in `watch-1` of `trireme bench api`, the client talks to a follower.
 
 use std::{
     fs::{self, File},
@@ -37,10 +37,10 @@ pub struct BareWriteArgs {
 
 /// Measures the writes, and prints their latencies.
 pub fn run(args: &BareWriteArgs) -> Result<()> {
-    let folder = std::env::temp_dir().join(format!("trireme-bench-bare-write-{}", std::process::id()));
-    fs::create_dir_all(&folder)?;
-    let measured = measure(&folder, args.writes);
-    fs::remove_dir_all(&folder)?;
+    let dir = std::env::temp_dir().join(format!("trireme-bench-bare-write-{}", std::process::id()));
+    fs::create_dir_all(&dir)?;
+    let measured = measure(&dir, args.writes);
+    fs::remove_dir_all(&dir)?;
     let mut latencies = measured?;
     latencies.sort();
     let percentile_ms = |percent: usize| latencies[(latencies.len() * percent).div_ceil(100) - 1].as_secs_f64() * 1000.0;
@@ -48,11 +48,11 @@ pub fn run(args: &BareWriteArgs) -> Result<()> {
     Ok(())
 }
 
-fn measure(folder: &Path, writes: u32) -> io::Result<Vec<Duration>> {
+fn measure(dir: &Path, writes: u32) -> io::Result<Vec<Duration>> {
     let (client, to_client) = connect()?;
     let (first, to_first) = connect()?;
     let (second, to_second) = connect()?;
-    let [leader_log, first_log, second_log] = ["leader", "first", "second"].map(|name| File::create(folder.join(name)));
+    let [leader_log, first_log, second_log] = ["leader", "first", "second"].map(|name| File::create(dir.join(name)));
     // Each member ends with an error when one of its connections is closed, which closes its others.
     thread::scope(|scope| {
         scope.spawn(|| lead([to_first, to_second], leader_log?));
@@ -138,9 +138,9 @@ mod tests {
 
     #[test]
     fn every_write_reaches_the_logs_of_a_majority() {
-        let folder = tempfile::tempdir().unwrap();
-        assert_eq!(measure(folder.path(), 5).unwrap().len(), 5);
-        let logs = fs::read_dir(folder.path()).unwrap().map(|log| log.unwrap().metadata().unwrap().len());
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(measure(dir.path(), 5).unwrap().len(), 5);
+        let logs = fs::read_dir(dir.path()).unwrap().map(|log| log.unwrap().metadata().unwrap().len());
         assert!(logs.filter(|bytes| *bytes == 5 * MESSAGE_BYTES as u64).count() >= 2);
     }
 }

@@ -13,12 +13,12 @@ pub struct Curl {
 }
 
 impl Curl {
-    /// Uses the certificate in `pki`, the folder of an authority.
+    /// Uses the certificate in `pki`, the directory of a CA.
     pub fn new(pki: &Path) -> Self {
         Self { paths: admin_paths(pki) }
     }
 
-    /// Sends one request and returns the body of the answer. Fails on any status but success.
+    /// Sends one request and returns the body of the response. Fails on any status but success.
     pub fn send(&self, url: &str, timeout_seconds: u32, arguments: &[&str]) -> Result<String> {
         let mut command = Command::new("curl");
         command.args(["--silent", "--fail", "--max-time", &timeout_seconds.to_string()]);

@@ -1,7 +1,7 @@
 //! How the masters' processor time grows with the number of CustomResourceDefinitions, namespaces and endpoints of one Service.
 //!
-//! Each size gets a new cluster. Objects are created one after another, so that the masters can batch nothing for them. The time is
-//! counted until the controllers have finished, less what the idle cluster uses in as much time.
+//! Each size gets a new cluster. Objects are created one after another, so that the masters can batch nothing for them. The time
+//! is counted until the controllers have finished, less what the idle cluster uses in as much time.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -23,9 +23,9 @@ use crate::{
 const IDLE_SAMPLE: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_secs(1);
 const FINISH_TIMEOUT: Duration = Duration::from_secs(600);
-/// Operators bring their definitions in groups of about this size.
-const DEFINITIONS_PER_GROUP: usize = 10;
-const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+/// Operators bring their CRDs in groups of about this size.
+const CRDS_PER_GROUP: usize = 10;
+const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
 #[derive(Debug, Args)]
 pub struct GrowthArgs {
@@ -41,7 +41,8 @@ pub struct GrowthArgs {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Subject {
-    Definitions,
+    #[value(name = "definitions")]
+    Crds,
     Namespaces,
     Endpoints,
 }
@@ -49,7 +50,7 @@ enum Subject {
 impl Subject {
     fn small_size(self) -> usize {
         match self {
-            Self::Definitions => 100,
+            Self::Crds => 100,
             Self::Namespaces => 200,
             Self::Endpoints => 500,
         }
@@ -62,8 +63,8 @@ pub fn run(args: &GrowthArgs) -> Result<()> {
     let runtime = tokio::runtime::Runtime::new()?;
     for &subject in subjects {
         let measure = |size: usize| {
-            let folder = std::env::temp_dir().join(format!("trireme-bench-{}", std::process::id()));
-            let cluster = MeasuredCluster::start(binary(args.binary.as_ref())?, folder, args.port_base, 0, "none")?;
+            let dir = std::env::temp_dir().join(format!("trireme-bench-{}", std::process::id()));
+            let cluster = MeasuredCluster::start(binary(args.binary.as_ref())?, dir, args.port_base, 0, "none")?;
             runtime.block_on(processor_seconds(&cluster, subject, size))
         };
         let small = subject.small_size();
@@ -105,14 +106,14 @@ async fn processor_seconds(cluster: &MeasuredCluster, subject: Subject, size: us
 async fn create(client: &Client, subject: Subject, number: usize) -> Result<()> {
     let name = format!("growth{number}");
     match subject {
-        Subject::Definitions => {
-            let group = format!("g{}.example.com", number / DEFINITIONS_PER_GROUP);
+        Subject::Crds => {
+            let group = format!("g{}.example.com", number / CRDS_PER_GROUP);
             let schema = json!({ "type": "object", "properties": { "spec": { "type": "object" } } });
             let version = json!({ "name": "v1", "served": true, "storage": true, "schema": { "openAPIV3Schema": schema } });
             let names = json!({ "plural": name, "kind": format!("Kind{number}") });
             let spec = json!({ "group": group, "scope": "Namespaced", "names": names, "versions": [version] });
-            let definition = json!({ "metadata": { "name": format!("{name}.{group}") }, "spec": spec });
-            send(client, Method::POST, DEFINITIONS, &definition).await
+            let crd = json!({ "metadata": { "name": format!("{name}.{group}") }, "spec": spec });
+            send(client, Method::POST, CRDS, &crd).await
         }
         Subject::Namespaces => send(client, Method::POST, "/api/v1/namespaces", &json!({ "metadata": { "name": name } })).await,
         Subject::Endpoints => create_ready_pod(client, &name, number).await,
@@ -136,16 +137,16 @@ async fn create_ready_pod(client: &Client, name: &str, number: usize) -> Result<
     send(client, Method::PATCH, &format!("{pods}/{name}/status"), &json!({ "status": status })).await
 }
 
-/// How many definitions are established, namespaces have their service account, or pods are in EndpointSlices.
+/// How many CRDs are established, namespaces have their service account, or pods are in EndpointSlices.
 async fn count_finished(client: &Client, subject: Subject) -> Result<usize> {
     let path = match subject {
-        Subject::Definitions => DEFINITIONS,
+        Subject::Crds => CRDS,
         Subject::Namespaces => "/api/v1/serviceaccounts",
         Subject::Endpoints => "/apis/discovery.k8s.io/v1/endpointslices?labelSelector=kubernetes.io/service-name%3Dgrowth",
     };
     let list: Value = client.request(Request::get(path).body(Vec::new())?).await?;
     let count = |item: &Value| match subject {
-        Subject::Definitions => {
+        Subject::Crds => {
             let mut conditions = item["status"]["conditions"].as_array().into_iter().flatten();
             usize::from(conditions.any(|it| it["type"] == "Established" && it["status"] == "True"))
         }

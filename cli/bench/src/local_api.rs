@@ -37,8 +37,8 @@ impl LocalApiArgs {
 /// When they do not start, or a request fails.
 pub fn run(args: &LocalApiArgs) -> Result<()> {
     let binary = binary(args.binary.as_ref())?;
-    let folder = std::env::temp_dir().join(format!("trireme-bench-api-{}", std::process::id()));
-    let cluster = MeasuredCluster::start(binary.clone(), folder, args.port_base, 0, "none")?;
+    let dir = std::env::temp_dir().join(format!("trireme-bench-api-{}", std::process::id()));
+    let cluster = MeasuredCluster::start(binary.clone(), dir, args.port_base, 0, "none")?;
     let mut command = Command::new(binary);
     command.args(["bench", "api", "--kubeconfig"]).arg(cluster.local.layout().kubeconfig());
     let mut masters = cluster.wait_until_healthy()?;

@@ -35,7 +35,7 @@ pub fn binary(named: Option<&PathBuf>) -> Result<PathBuf> {
     Ok(std::path::absolute(named)?)
 }
 
-/// A cluster for one measurement. Dropping it stops it and deletes its folder.
+/// A cluster for one measurement. Dropping it stops it and deletes its directory.
 pub struct MeasuredCluster {
     pub local: LocalCluster,
 }
@@ -45,42 +45,42 @@ impl MeasuredCluster {
     ///
     /// # Errors
     /// As [`MeasuredCluster::start_with`].
-    pub fn start(binary: PathBuf, folder: PathBuf, port_base: u16, nodes: u32, network: &str) -> Result<Self> {
+    pub fn start(binary: PathBuf, dir: PathBuf, port_base: u16, nodes: u32, network: &str) -> Result<Self> {
         let port = port_base.to_string();
         let nodes = nodes.to_string();
         let flags = ["--masters", "3", "--nodes", &nodes, "--runtime", "hollow", "--netns", network, "--port-base", &port];
-        Self::start_with(binary, folder, &flags)
+        Self::start_with(binary, dir, &flags)
     }
 
     /// Starts three masters, and three nodes that run real containers and have [`IMAGE`]. Needs root.
     pub fn start_with_containers(binary: PathBuf, port_base: u16, more_flags: &[&str]) -> Result<Self> {
-        let folder = std::env::temp_dir().join(format!("trireme-bench-{}", std::process::id()));
-        let archive = folder.join("busybox.tar");
+        let dir = std::env::temp_dir().join(format!("trireme-bench-{}", std::process::id()));
+        let archive = dir.join("busybox.tar");
         let port = port_base.to_string();
         let flags = ["--masters", "3", "--nodes", "3", "--runtime", "embedded", "--netns", "nodes", "--port-base", &port];
-        let cluster = Self::start_with(binary, folder, &[&flags, more_flags].concat())?;
+        let cluster = Self::start_with(binary, dir, &[&flags, more_flags].concat())?;
         busybox_image(Path::new("/bin/busybox"))?.write_docker_archive(&archive, IMAGE)?;
         cluster.local.run(&["image", "load", &archive.to_string_lossy(), "--name", IMAGE])?;
         Ok(cluster)
     }
 
-    /// Starts a new cluster in a folder with flags for `trireme up`, and returns when it is ready.
+    /// Starts a new cluster in a directory with flags for `trireme up`, and returns when it is ready.
     ///
     /// # Errors
     /// When it does not become ready. Nothing is left behind then.
-    pub fn start_with(binary: PathBuf, folder: PathBuf, flags: &[&str]) -> Result<Self> {
-        Self::start_with_variables(binary, folder, flags, &[])
+    pub fn start_with(binary: PathBuf, dir: PathBuf, flags: &[&str]) -> Result<Self> {
+        Self::start_with_variables(binary, dir, flags, &[])
     }
 
     /// The same with more environment variables for `trireme up`.
-    pub fn start_with_variables(binary: PathBuf, folder: PathBuf, flags: &[&str], variables: &[(&str, &str)]) -> Result<Self> {
-        let cluster = Self { local: LocalCluster::new(binary, folder) };
+    pub fn start_with_variables(binary: PathBuf, dir: PathBuf, flags: &[&str], variables: &[(&str, &str)]) -> Result<Self> {
+        let cluster = Self { local: LocalCluster::new(binary, dir) };
         // The progress goes to our standard error.
         output(cluster.local.command(&["up", "--detach"]).args(flags).envs(variables.iter().copied()).stderr(Stdio::inherit()))?;
         Ok(cluster)
     }
 
-    /// A client with the administrator's rights.
+    /// A client with the administrator's permissions.
     pub async fn client(&self) -> Result<Client> {
         self.client_of("trireme").await
     }

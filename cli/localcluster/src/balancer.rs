@@ -1,8 +1,8 @@
 //! The TCP balancer in front of the masters. The kubeconfig's default context uses it.
 //!
-//! It forwards bytes, so TLS is between the client and the master. New connections go to the masters with the best [`Health`]. The
-//! connections to a master that has failed are closed, so that clients reconnect and reach another master. Those to a slow master stay
-//! open, because reconnecting clients would add to the load. So do all connections while no master is ready.
+//! It forwards bytes, so TLS is between the client and the master. New connections go to the masters with the best [`Health`].
+//! The connections to a master that has failed are closed, so that clients reconnect and reach another master. Those to a slow
+//! master stay open, because reconnecting clients would add to the load. So do all connections while no master is ready.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -30,20 +30,20 @@ const LIVE_MASTER_TIMEOUT: Duration = Duration::from_secs(5);
 /// One master, and the task that probes it.
 #[derive(Clone)]
 struct Backend {
-    target: Target,
+    target: MasterEndpoint,
     /// Stops the probing when the master is removed. That also closes the connections to the master.
     _probing: Arc<DropGuard>,
 }
 
 /// The address of a master, and its health.
 #[derive(Clone)]
-struct Target {
+struct MasterEndpoint {
     address: SocketAddr,
     /// The sender is dropped when the master is removed.
     health: watch::Receiver<Health>,
 }
 
-impl Target {
+impl MasterEndpoint {
     fn health(&self) -> Health {
         *self.health.borrow()
     }
@@ -84,7 +84,7 @@ pub async fn serve_until_idle(
                     let (sender, health) = watch::channel(Health::Failed);
                     let probing = shutdown.child_token();
                     tasks.spawn(probing.clone().run_until_cancelled_owned(probe(address, tls.clone(), sender)));
-                    Backend { target: Target { address, health }, _probing: Arc::new(probing.drop_guard()) }
+                    Backend { target: MasterEndpoint { address, health }, _probing: Arc::new(probing.drop_guard()) }
                 });
                 targets.send_replace(backends.iter().map(|backend| backend.target.clone()).collect());
                 continue;
@@ -116,7 +116,7 @@ fn update_backends(known: Vec<Backend>, addresses: &[SocketAddr], create: impl F
 }
 
 /// Connects a client to the first master that accepts the connection: the healthiest first, starting at `first`.
-async fn forward(client: TcpStream, targets: watch::Receiver<Vec<Target>>, first: usize, shutdown: CancellationToken) {
+async fn forward(client: TcpStream, targets: watch::Receiver<Vec<MasterEndpoint>>, first: usize, shutdown: CancellationToken) {
     let mut candidates = targets.borrow().clone();
     if candidates.len() > 1 {
         let any_is_live = futures::future::select_all(candidates.iter().map(|target| {
@@ -129,7 +129,7 @@ async fn forward(client: TcpStream, targets: watch::Receiver<Vec<Target>>, first
         }
         let start = first % candidates.len();
         candidates.rotate_left(start);
-        candidates.sort_by_cached_key(Target::health);
+        candidates.sort_by_cached_key(MasterEndpoint::health);
     }
     for target in candidates {
         let Ok(Ok(mut master)) = timeout(CONNECT_TIMEOUT, TcpConnection::connect(target.address)).await else { continue };
@@ -145,7 +145,7 @@ async fn forward(client: TcpStream, targets: watch::Receiver<Vec<Target>>, first
 }
 
 /// Returns when a master is removed, or when it has failed and another one is ready.
-async fn wait_for_better(mut health: watch::Receiver<Health>, targets: &watch::Receiver<Vec<Target>>) {
+async fn wait_for_better(mut health: watch::Receiver<Health>, targets: &watch::Receiver<Vec<MasterEndpoint>>) {
     while health.wait_for(|health| *health == Health::Failed).await.is_ok() && health.has_changed().is_ok() {
         let is_any_ready = targets.borrow().iter().any(|target| target.health() == Health::Ready);
         if is_any_ready && *health.borrow() == Health::Failed {
@@ -178,9 +178,9 @@ mod tests {
         address
     }
 
-    fn backend(address: SocketAddr, health: Health) -> (Target, watch::Sender<Health>) {
+    fn backend(address: SocketAddr, health: Health) -> (MasterEndpoint, watch::Sender<Health>) {
         let (sender, receiver) = watch::channel(health);
-        (Target { address, health: receiver }, sender)
+        (MasterEndpoint { address, health: receiver }, sender)
     }
 
     async fn pair() -> (TcpStream, TcpStream) {
@@ -239,7 +239,7 @@ mod tests {
             let (_, health) = watch::channel(Health::Ready);
             let probing = CancellationToken::new();
             created.lock().push((address, probing.clone()));
-            Backend { target: Target { address, health }, _probing: Arc::new(probing.drop_guard()) }
+            Backend { target: MasterEndpoint { address, health }, _probing: Arc::new(probing.drop_guard()) }
         };
         let backends = update_backends(Vec::new(), &[address(1), address(2)], create);
         let backends = update_backends(backends, &[address(2), address(3)], create);

@@ -1,5 +1,5 @@
-//! A client of an application in a local cluster, for tests and benchmarks. It makes a hundred HTTP requests a second, each on a new
-//! connection, whether or not the earlier ones have ended.
+//! A client of an application in a local cluster, for tests and benchmarks. It makes a hundred HTTP requests a second, each on a
+//! new connection, whether or not the earlier ones have ended.
 
 use std::{
     io,
@@ -29,7 +29,7 @@ const INTERVAL: Duration = Duration::from_millis(10);
 /// Shorter than TCP's first retransmission, so a lost packet is a failed request.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(900);
 /// How much longer a request that has its connection waits, to tell a slow machine from a lost one.
-const LATE_ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+const LATE_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Where each node of a local cluster serves its DNS.
 const NAME_SERVER: (Ipv4Addr, u16) = (Ipv4Addr::new(10, 96, 0, 10), 53);
 /// Above the ports of a node, and below its NodePorts. They last for three minutes, and TIME_WAIT for one.
@@ -42,9 +42,10 @@ pub enum SourcePorts {
     Ephemeral,
     /// The caller, which reuses no port while the server may still have a socket in TIME_WAIT.
     ///
-    /// When a client reuses a port, conntrack forgets the earlier connection, and source NAT may give that connection's port to a new
-    /// one. The server's old socket then rejects the SYN. If the retransmitted SYN meets another such socket, the client waits a
-    /// second, although no packet was lost. This happens behind any random source NAT, and has nothing to do with a fault.
+    /// When a client reuses a port, conntrack forgets the earlier connection, and source NAT may give that connection's port to a
+    /// new one. The server's old socket then rejects the SYN. If the retransmitted SYN meets another such socket, the client
+    /// waits a second, although no packet was lost. This happens behind any random source NAT, and has nothing to do with a
+    /// fault.
     Sequential,
 }
 
@@ -59,7 +60,7 @@ pub enum Destination {
 #[derive(Clone, Debug, Default)]
 pub struct Calls {
     pub failed: usize,
-    /// Those of the failed ones that had their connection at once, and their answer only after the time limit.
+    /// Those of the failed ones that had their connection at once, and their response only after the time limit.
     pub late: usize,
     /// When the last failure was known, and what it was.
     pub last_failure: Option<(Instant, String)>,
@@ -144,7 +145,7 @@ async fn call_and_count(destination: Destination, source_port: Option<u16>, call
         return calls.lock().count(began, result);
     }
     calls.lock().count(began, Err(anyhow!("no response in {REQUEST_TIMEOUT:?}")));
-    if let Ok(Ok(())) = timeout(LATE_ANSWER_TIMEOUT, calling).await {
+    if let Ok(Ok(())) = timeout(LATE_RESPONSE_TIMEOUT, calling).await {
         calls.lock().late += 1;
     }
 }
@@ -156,9 +157,9 @@ async fn call(destination: &Destination, source_port: Option<u16>) -> Result<()>
     };
     let mut connection = timeout(REQUEST_TIMEOUT, connect(address, source_port)).await.context("no connection")??;
     connection.write_all(b"GET / HTTP/1.0\r\n\r\n").await?;
-    let mut answer = Vec::new();
-    connection.read_to_end(&mut answer).await?;
-    ensure!(answer.starts_with(b"HTTP/"), "the response is not HTTP");
+    let mut response = Vec::new();
+    connection.read_to_end(&mut response).await?;
+    ensure!(response.starts_with(b"HTTP/"), "the response is not HTTP");
     Ok(())
 }
 
@@ -176,9 +177,9 @@ async fn resolve(name: &str) -> Result<IpAddr> {
     query.add_query(Query::query(Name::from_ascii(format!("{name}."))?, RecordType::A));
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await?;
     socket.send_to(&query.to_vec()?, NAME_SERVER).await?;
-    let mut answer = [0; 512];
-    let length = socket.recv(&mut answer).await?;
-    let records = Message::from_vec(&answer[..length])?.answers;
+    let mut response = [0; 512];
+    let length = socket.recv(&mut response).await?;
+    let records = Message::from_vec(&response[..length])?.answers;
     let mut addresses =
         records.iter().filter_map(|record| if let RData::A(address) = record.data { Some(address.0) } else { None });
     Ok(addresses.next().with_context(|| format!("{name} has no address"))?.into())
@@ -194,7 +195,7 @@ mod tests {
     async fn a_slow_answer_fails_as_late_and_a_wrong_one_only_fails() {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let destination = Destination::Address(listener.local_addr().unwrap());
-        for (answer, late) in [("HTTP/1.0 200 OK\r\n\r\n", 1), ("", 0)] {
+        for (response, late) in [("HTTP/1.0 200 OK\r\n\r\n", 1), ("", 0)] {
             let calls: Arc<Mutex<Calls>> = Arc::default();
             let serving = async {
                 let (mut connection, _) = listener.accept().await.unwrap();
@@ -202,11 +203,11 @@ mod tests {
                 while calls.lock().failed == 0 {
                     sleep(INTERVAL).await;
                 }
-                connection.write_all(answer.as_bytes()).await.unwrap();
+                connection.write_all(response.as_bytes()).await.unwrap();
             };
             tokio::join!(serving, call_and_count(destination.clone(), None, calls.clone()));
             let calls = calls.lock();
-            assert_eq!((calls.failed, calls.late), (1, late), "{answer:?}");
+            assert_eq!((calls.failed, calls.late), (1, late), "{response:?}");
         }
     }
 }

@@ -23,8 +23,8 @@ const SHARED_MACHINE: [&str; 4] = [
     "--image-gc-high-threshold=100",
 ];
 
-/// The pods of a cluster without nodes and network namespaces get no routes on this machine. So their range can be large enough for the 32,768
-/// nodes that `trireme bench scale` allows.
+/// The pods of a cluster without nodes and network namespaces get no routes on this machine. So their range can be large enough
+/// for the 32,768 nodes that `trireme bench scale` allows.
 const POD_CIDR_WITHOUT_NODES: &str = "--pod-cidr=10.128.0.0/9";
 
 /// The settings of one `trireme master`.
@@ -33,9 +33,9 @@ pub struct MasterCommandLine {
     pub name: String,
     pub zone: String,
     pub data_dir: PathBuf,
-    /// The folder with this master's certificates.
+    /// The directory with this master's certificates.
     pub pki_dir: PathBuf,
-    /// The folder with the authority's key, for a master that signs certificates.
+    /// The directory with the CA's key, for a master that signs certificates.
     pub authority_dir: Option<PathBuf>,
     pub cluster_id: String,
     /// See [`initial_members`].
@@ -61,7 +61,7 @@ pub struct NodeCommandLine {
     pub name: String,
     pub zone: String,
     pub data_dir: PathBuf,
-    /// The folder with this node's certificate.
+    /// The directory with this node's certificate.
     pub pki_dir: PathBuf,
     /// The API addresses of the masters, the preferred ones first.
     pub masters: Vec<SocketAddr>,

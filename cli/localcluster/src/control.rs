@@ -1,4 +1,5 @@
-//! The protocol between commands and the supervisor: one JSON line in each direction, over a Unix socket in the cluster's folder.
+//! The protocol between commands and the supervisor: one JSON line in each direction, over a Unix socket in the cluster's
+//! directory.
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
@@ -18,7 +19,7 @@ use crate::{
 };
 
 /// How long a command may take. A stop waits until the processes have ended.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(90);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(90);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -108,7 +109,7 @@ pub enum Direction {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Answer {
+pub enum ControlResponse {
     /// The processes that the request concerned.
     Processes(Vec<Process>),
     Refused(String),
@@ -131,15 +132,15 @@ pub async fn ask(layout: &Layout, request: &Request) -> Result<Option<Vec<Proces
         let mut line = serde_json::to_string(request)?;
         line.push('\n');
         stream.write_all(line.as_bytes()).await?;
-        let mut answer = String::new();
-        stream.read_line(&mut answer).await?;
-        if answer.is_empty() {
+        let mut response = String::new();
+        stream.read_line(&mut response).await?;
+        if response.is_empty() {
             bail!("the cluster's supervisor exited before it responded");
         }
-        Ok(serde_json::from_str::<Answer>(&answer)?)
+        Ok(serde_json::from_str::<ControlResponse>(&response)?)
     };
-    match timeout(ANSWER_TIMEOUT, exchange).await.context("the cluster's supervisor does not respond")?? {
-        Answer::Processes(processes) => Ok(Some(processes)),
-        Answer::Refused(why) => bail!(why),
+    match timeout(RESPONSE_TIMEOUT, exchange).await.context("the cluster's supervisor does not respond")?? {
+        ControlResponse::Processes(processes) => Ok(Some(processes)),
+        ControlResponse::Refused(why) => bail!(why),
     }
 }

@@ -16,21 +16,21 @@ const IPTABLES: &str = "iptables";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 const FIREWALL_CMD_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What the cluster needs: the nodes reach the API and other machines, and this machine reaches the nodes. The firewall still decides
-/// about the machine's other ports.
+/// What the cluster needs: the nodes reach the API and other machines, and this machine reaches the nodes. The firewall still
+/// decides about the machine's other ports.
 fn rules(spec: &ClusterSpec) -> [(Hook, Vec<String>); 3] {
     let bridge = spec.bridge_name();
     let address = spec.bridge_address();
-    let answers = "-m conntrack --ctstate RELATED,ESTABLISHED";
+    let responses = "-m conntrack --ctstate RELATED,ESTABLISHED";
     let ports = format!("{}:{}", spec.port_base, usize::from(spec.port_base) + MAX_MASTERS);
     let input = vec![
         format!("-d {address}/32 -i {bridge} -p tcp -m tcp --dport {ports}"),
-        format!("-i {bridge} {answers}"),
+        format!("-i {bridge} {responses}"),
         // Tailscale drops even the packets of this machine to itself if they come from this address.
         format!("-s {address}/32 -i lo"),
     ];
     // Where `br_netfilter` is loaded, packets between the nodes count as forwarded.
-    let forward = vec![format!("-i {bridge}"), format!("-o {bridge} {answers}")];
+    let forward = vec![format!("-i {bridge}"), format!("-o {bridge} {responses}")];
     [(Hook::Input, input), (Hook::Forward, forward), (Hook::Output, vec![format!("-o {bridge}")])]
 }
 

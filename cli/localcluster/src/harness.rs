@@ -84,7 +84,7 @@ impl MasterStatus {
     }
 }
 
-/// A local cluster in a folder, controlled with the commands of a binary.
+/// A local cluster in a directory, controlled with the commands of a binary.
 #[derive(Clone, Debug)]
 pub struct LocalCluster {
     binary: PathBuf,
@@ -92,9 +92,9 @@ pub struct LocalCluster {
 }
 
 impl LocalCluster {
-    /// A cluster in `folder`, an absolute path. `trireme up` creates it.
-    pub fn new(binary: PathBuf, folder: PathBuf) -> Self {
-        Self { binary, layout: Layout::at(folder) }
+    /// A cluster in `dir`, an absolute path. `trireme up` creates it.
+    pub fn new(binary: PathBuf, dir: PathBuf) -> Self {
+        Self { binary, layout: Layout::at(dir) }
     }
 
     pub fn binary(&self) -> &Path {
@@ -159,24 +159,24 @@ impl LocalCluster {
 
 /// A certificate authority for processes that are started without `trireme up`. It issues certificates with `trireme pki`.
 #[derive(Clone, Debug)]
-pub struct TestAuthority {
+pub struct TestCa {
     binary: PathBuf,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
-impl TestAuthority {
-    /// The first certificate creates the authority if `folder` has none.
-    pub fn new(binary: PathBuf, folder: PathBuf) -> Self {
-        Self { binary, folder }
+impl TestCa {
+    /// The first certificate creates the CA if `dir` has none.
+    pub fn new(binary: PathBuf, dir: PathBuf) -> Self {
+        Self { binary, dir }
     }
 
-    /// The folder with the certificates of the authority and the administrator.
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    /// The directory with the certificates of the CA and the administrator.
+    pub fn dir(&self) -> &Path {
+        &self.dir
     }
 
     fn issue(&self, command: &mut Command) -> Result<()> {
-        output(command.arg("--authority-dir").arg(&self.folder)).map(drop)
+        output(command.arg("--authority-dir").arg(&self.dir)).map(drop)
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
@@ -185,23 +185,23 @@ impl TestAuthority {
         command
     }
 
-    /// Issues the certificates of a master, and returns their folder.
+    /// Issues the certificates of a master, and returns their directory.
     ///
     /// # Errors
     /// When `trireme pki` fails.
     pub fn issue_master(&self, name: &str, cluster_id: &str, address: IpAddr) -> Result<PathBuf> {
         let address = address.to_string();
         self.issue(&mut self.command(&["master", name, "--cluster-id", cluster_id, "--address", &address]))?;
-        Ok(self.folder.join(name))
+        Ok(self.dir.join(name))
     }
 
-    /// Issues the certificate of a node, and returns its folder.
+    /// Issues the certificate of a node, and returns its directory.
     ///
     /// # Errors
     /// When `trireme pki` fails.
     pub fn issue_node(&self, name: &str, address: IpAddr) -> Result<PathBuf> {
         self.issue(&mut self.command(&["node", name, "--address", &address.to_string()]))?;
-        Ok(self.folder.join(name))
+        Ok(self.dir.join(name))
     }
 
     /// Issues the administrator's certificate, and writes a kubeconfig for the master at `api`.

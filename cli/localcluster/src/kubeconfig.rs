@@ -38,16 +38,16 @@ pub fn read(path: &Path) -> Result<String> {
 
 /// A kubeconfig as YAML, with a context for each of `servers`. Everything else in `existing` stays. The current context is the
 /// first of `servers` unless `existing` names another one.
-pub fn merge(existing: &str, servers: &[Server], authority: &str, admin: &Credentials) -> Result<String> {
-    merge_for_user(existing, servers, authority, USER, credentials(admin))
+pub fn merge(existing: &str, servers: &[Server], ca: &str, admin: &Credentials) -> Result<String> {
+    merge_for_user(existing, servers, ca, USER, credentials(admin))
 }
 
 /// As [`merge`], with another name and other fields for the user.
-pub fn merge_for_user(existing: &str, servers: &[Server], authority: &str, name: &str, user: Value) -> Result<String> {
+pub fn merge_for_user(existing: &str, servers: &[Server], ca: &str, name: &str, user: Value) -> Result<String> {
     let mut document = parse(existing)?;
-    let authority = STANDARD.encode(authority);
+    let ca = STANDARD.encode(ca);
     for server in servers {
-        let cluster = json!({ "server": server.url, "certificate-authority-data": authority });
+        let cluster = json!({ "server": server.url, "certificate-authority-data": ca });
         put(&mut document, "clusters", &server.context, "cluster", cluster);
         put(&mut document, "contexts", &server.context, "context", json!({ "cluster": server.context, "user": name }));
     }

@@ -1,4 +1,4 @@
-//! The files and folders of a local cluster.
+//! The files and directories of a local cluster.
 
 use std::path::{Path, PathBuf};
 
@@ -10,19 +10,19 @@ const MIN_FREE_BYTES: u64 = 256 << 20;
 /// The longest path of a Unix socket (`sun_path`).
 const MAX_SOCKET_PATH_BYTES: usize = 107;
 
-/// The folder of one local cluster.
+/// The directory of one local cluster.
 #[derive(Clone, Debug)]
 pub struct Layout {
     root: PathBuf,
 }
 
 impl Layout {
-    /// The layout of the folder at `root`, an absolute path.
+    /// The layout of the directory at `root`, an absolute path.
     pub fn at(root: impl Into<PathBuf>) -> Self {
         Self { root: root.into() }
     }
 
-    /// The folder that the user named, or the default one.
+    /// The directory that the user named, or the default one.
     pub fn find(named: Option<&Path>) -> Result<Self> {
         let root = match named {
             Some(path) => std::path::absolute(path).with_context(|| format!("{} is not a usable path", path.display()))?,
@@ -45,7 +45,7 @@ impl Layout {
         anyhow::anyhow!("the cluster in {} is not running; start it with `{}`", self.root.display(), self.command("up"))
     }
 
-    /// Refuses a folder with other files in it, because `trireme down --purge` would delete them.
+    /// Refuses a directory with other files in it, because `trireme down --purge` would delete them.
     pub fn check_ours(&self) -> Result<()> {
         let entries = match std::fs::read_dir(&self.root) {
             Ok(entries) => entries,
@@ -65,8 +65,8 @@ impl Layout {
 
     /// Refuses a disk that is too full for a new cluster.
     pub fn check_space(&self) -> Result<()> {
-        // The folder itself is not there yet.
-        let existing = self.root.ancestors().find(|folder| folder.exists()).context("no directory in the path exists")?;
+        // The directory itself is not there yet.
+        let existing = self.root.ancestors().find(|dir| dir.exists()).context("no directory in the path exists")?;
         let disk =
             nix::sys::statvfs::statvfs(existing).with_context(|| format!("cannot check the disk of {}", existing.display()))?;
         let free = disk.blocks_available() as u64 * disk.fragment_size() as u64;
@@ -82,7 +82,7 @@ impl Layout {
         Ok(())
     }
 
-    /// Refuses a folder whose path is too long for the supervisor's socket.
+    /// Refuses a directory whose path is too long for the supervisor's socket.
     pub fn check_socket_path(&self) -> Result<()> {
         let path = self.socket();
         if path.as_os_str().len() > MAX_SOCKET_PATH_BYTES {
@@ -103,7 +103,7 @@ impl Layout {
         self.root.join("cluster.yaml")
     }
 
-    /// The folder with the certificates and keys of the authority and of the administrator.
+    /// The directory with the certificates and keys of the CA and of the administrator.
     pub fn pki(&self) -> PathBuf {
         self.root.join("pki")
     }
@@ -118,7 +118,7 @@ impl Layout {
         self.root.join("scheduler.yaml")
     }
 
-    /// The folder of the plug-ins of all masters.
+    /// The directory of the plug-ins of all masters.
     pub fn providers(&self) -> PathBuf {
         self.root.join("providers")
     }
@@ -136,12 +136,12 @@ impl Layout {
         self.root.join("processes")
     }
 
-    /// The data folder of one master or node.
+    /// The data directory of one master or node.
     pub fn process(&self, name: &str) -> PathBuf {
         self.processes().join(name)
     }
 
-    /// The folder with the certificates of one master or node.
+    /// The directory with the certificates of one master or node.
     pub fn process_pki(&self, name: &str) -> PathBuf {
         self.process(name).join("pki")
     }
@@ -154,17 +154,17 @@ impl Layout {
         self.process(name).join("pid")
     }
 
-    /// The names of all masters and nodes that have a folder, sorted.
+    /// The names of all masters and nodes that have a directory, sorted.
     pub fn process_names(&self) -> Vec<String> {
-        let folders = std::fs::read_dir(self.processes()).into_iter().flatten().flatten();
-        let mut names: Vec<String> = folders.map(|folder| folder.file_name().to_string_lossy().into_owned()).collect();
+        let dirs = std::fs::read_dir(self.processes()).into_iter().flatten().flatten();
+        let mut names: Vec<String> = dirs.map(|dir| dir.file_name().to_string_lossy().into_owned()).collect();
         names.sort_unstable();
         names
     }
 
     /// Whether the agent of a node may have left containers or volumes behind.
     pub fn may_have_containers(&self, node: &str) -> bool {
-        ["runtime", "pods"].iter().any(|folder| self.process(node).join(folder).exists())
+        ["runtime", "pods"].iter().any(|dir| self.process(node).join(dir).exists())
     }
 
     /// The image store that all local nodes share.

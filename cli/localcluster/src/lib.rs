@@ -2,7 +2,7 @@
 //!
 //! This crate owns the files, the certificates, the command lines and the processes of such clusters. It does not know what a
 //! master or a node does, and talks to them only through their APIs. Start at [`start`], which creates a cluster with a [`spec`]
-//! in a folder ([`layout`]), and at [`supervisor`], which runs it. Tests and benchmarks use [`harness`].
+//! in a directory ([`layout`]), and at [`supervisor`], which runs it. Tests and benchmarks use [`harness`].
 //!
 //! - **Invariant**: masters and nodes of a local cluster get their settings from flags, like all others. `trireme up` has no
 //!   other way to configure them. Tests and benchmarks use the same code.

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use tokio_util::sync::CancellationToken;
 use trireme_primitives::clock::Clock;
 use trireme_transport::certificates::{
-    self, Authority, CertificateIssuer, KeyFolder, Lifetime,
+    self, CertificateAuthority, CertificateIssuer, KeyDir, Lifetime,
     renew::{Renewal, Renewed, Which},
 };
 
@@ -26,12 +26,12 @@ const ADMIN: &str = "admin";
 /// The address of the `kubernetes` Service in the default range. Client libraries in pods connect to it, and not to a name.
 pub const API_SERVICE_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 96, 0, 1));
 
-/// Creates the authority, the certificates of every process and the kubeconfig, unless they exist and are still usable.
+/// Creates the CA, the certificates of every process and the kubeconfig, unless they exist and are still usable.
 pub fn issue(layout: &Layout, spec: &ClusterSpec, now: Timestamp) -> Result<()> {
-    let authority = Authority::open(&layout.pki(), now)?;
-    let files = KeyFolder::new(&layout.pki());
+    let ca = CertificateAuthority::open(&layout.pki(), now)?;
+    let files = KeyDir::new(&layout.pki());
     let _lock = files.lock()?;
-    let issuing = CertificateIssuer { authority: &authority, lifetime: spec.certificate_lifetime.unwrap_or_default(), now };
+    let issuing = CertificateIssuer { ca: &ca, lifetime: spec.certificate_lifetime.unwrap_or_default(), now };
     let loopback = IpAddr::V4(Ipv4Addr::LOCALHOST);
     for master in &spec.masters {
         let mut addresses = vec![loopback, master.api.ip(), master.peer.ip()];
@@ -47,16 +47,15 @@ pub fn issue(layout: &Layout, spec: &ClusterSpec, now: Timestamp) -> Result<()> 
     }
     issuing.admin(&layout.pki())?;
     let existing = kubeconfig::read(&layout.kubeconfig())?;
-    let text = kubeconfig::merge(&existing, &kubeconfig::servers(spec), authority.certificate(), &files.read(ADMIN)?);
+    let text = kubeconfig::merge(&existing, &kubeconfig::servers(spec), ca.certificate(), &files.read(ADMIN)?);
     // Replace a kubeconfig that cannot be parsed.
-    let text =
-        text.or_else(|_| kubeconfig::merge("", &kubeconfig::servers(spec), authority.certificate(), &files.read(ADMIN)?))?;
+    let text = text.or_else(|_| kubeconfig::merge("", &kubeconfig::servers(spec), ca.certificate(), &files.read(ADMIN)?))?;
     certificates::write_private(&layout.kubeconfig(), text.as_bytes())
 }
 
 /// Removes the context of a removed master from the kubeconfig. `spec` is the cluster without that master.
 pub fn remove_context(layout: &Layout, spec: &ClusterSpec, master: &str) -> Result<()> {
-    let files = KeyFolder::new(&layout.pki());
+    let files = KeyDir::new(&layout.pki());
     let _lock = files.lock()?;
     let existing = kubeconfig::read(&layout.kubeconfig())?;
     match kubeconfig::remove_server(&existing, master, &kubeconfig::servers(spec))? {
@@ -65,8 +64,8 @@ pub fn remove_context(layout: &Layout, spec: &ClusterSpec, master: &str) -> Resu
     }
 }
 
-/// The folders with a cluster's certificates, each with the name of its owner: `admin` or a process.
-pub fn folders(layout: &Layout, spec: &ClusterSpec) -> Vec<(String, PathBuf)> {
+/// The directories with a cluster's certificates, each with the name of its owner: `admin` or a process.
+pub fn dirs(layout: &Layout, spec: &ClusterSpec) -> Vec<(String, PathBuf)> {
     let processes = spec.process_names().map(|name| (name.to_owned(), layout.process_pki(name)));
     std::iter::once((ADMIN.to_owned(), layout.pki())).chain(processes).collect()
 }
@@ -80,15 +79,15 @@ pub fn renew(
     lifetime: Option<Lifetime>,
     now: Timestamp,
 ) -> Result<Renewed> {
-    let authority = Authority::load(&layout.pki())?;
-    let files = KeyFolder::new(&layout.pki());
+    let ca = CertificateAuthority::load(&layout.pki())?;
+    let files = KeyDir::new(&layout.pki());
     let _lock = files.lock()?;
-    let renewal = Renewal { authority: &authority, which, lifetime, now };
+    let renewal = Renewal { ca: &ca, which, lifetime, now };
     let mut renewed = Renewed::default();
-    for (owner, folder) in folders(layout, spec) {
+    for (owner, dir) in dirs(layout, spec) {
         if owners.is_empty() || owners.contains(&owner) {
-            match KeyFolder::new(&folder).names() {
-                Ok(names) => renewal.folder(&folder, &names, &mut renewed),
+            match KeyDir::new(&dir).names() {
+                Ok(names) => renewal.dir(&dir, &names, &mut renewed),
                 Err(error) => renewed.failures.push(format!("{error:#}")),
             }
         }

@@ -8,7 +8,7 @@ use trireme_containers::embedded::cgroup_root;
 
 use crate::{layout::Layout, process::ProcessId};
 
-/// The sub-commands of the processes that outlive an agent, and have a path in its folder among their arguments.
+/// The sub-commands of the processes that outlive an agent, and have a path in its directory among their arguments.
 const HELPERS: [&str; 2] = [trireme_containers::embedded::SHIM, "serve-gateway"];
 
 /// Kills every container of the node, their shims, and the gateway. The node's agent must be dead, or it starts them again.
@@ -44,9 +44,9 @@ fn is_helper(pid: i32, data_dir: &Path) -> bool {
     HELPERS.iter().any(|helper| second == Some(helper.as_bytes())) && arguments.any(|argument| lies_in(argument, data_dir))
 }
 
-/// Whether a command-line argument is a path in `folder`. `node-11` is not in `node-1`.
-fn lies_in(argument: &[u8], folder: &Path) -> bool {
-    Path::new(OsStr::from_bytes(argument)).starts_with(folder)
+/// Whether a command-line argument is a path in `dir`. `node-11` is not in `node-1`.
+fn lies_in(argument: &[u8], dir: &Path) -> bool {
+    Path::new(OsStr::from_bytes(argument)).starts_with(dir)
 }
 
 /// Whether one of the process's cgroups is `cgroup` or below it.
@@ -63,8 +63,8 @@ mod tests {
 
     #[test]
     fn a_node_does_not_own_the_shims_of_a_node_with_a_longer_name() {
-        let folder = Path::new("/data/processes/node-1");
-        assert!(lies_in(b"/data/processes/node-1/runtime/sandboxes/x", folder));
-        assert!(!lies_in(b"/data/processes/node-11/runtime/sandboxes/x", folder));
+        let dir = Path::new("/data/processes/node-1");
+        assert!(lies_in(b"/data/processes/node-1/runtime/sandboxes/x", dir));
+        assert!(!lies_in(b"/data/processes/node-11/runtime/sandboxes/x", dir));
     }
 }

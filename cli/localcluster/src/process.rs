@@ -150,9 +150,9 @@ mod tests {
         let mut child = std::process::Command::new("sleep").arg("60").spawn().unwrap();
         let id = ProcessId::of(child.id() as i32).unwrap();
         assert_eq!(id.state(), ProcessState::Running);
-        let folder = tempfile::tempdir().unwrap();
-        id.save(&folder.path().join("pid")).unwrap();
-        assert_eq!(ProcessId::load(&folder.path().join("pid")), Some(id));
+        let dir = tempfile::tempdir().unwrap();
+        id.save(&dir.path().join("pid")).unwrap();
+        assert_eq!(ProcessId::load(&dir.path().join("pid")), Some(id));
         id.signal(Signal::SIGKILL).unwrap();
         child.wait().unwrap();
         assert_eq!(id.state(), ProcessState::Stopped);

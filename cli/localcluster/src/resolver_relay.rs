@@ -1,5 +1,5 @@
-//! Makes a resolver on this machine's loopback interface, such as systemd-resolved's stub or dnsmasq, answer at the same address in
-//! a node. Nodes read the machine's `/etc/resolv.conf`, but have a loopback interface of their own.
+//! Makes a resolver on this machine's loopback interface, such as systemd-resolved's stub or dnsmasq, answer at the same address
+//! in a node. Nodes read the machine's `/etc/resolv.conf`, but have a loopback interface of their own.
 
 use std::{
     io,
@@ -87,9 +87,9 @@ async fn relay_query(listener: Arc<UdpSocket>, resolver: SocketAddr, query: Vec<
     let socket = UdpSocket::bind((resolver.ip(), 0)).await?;
     socket.connect(resolver).await?;
     socket.send(&query).await?;
-    let mut answer = Vec::with_capacity(MAX_MESSAGE_BYTES);
-    socket.recv_buf(&mut answer).await?;
-    listener.send_to(&answer, client).await.map(drop)
+    let mut response = Vec::with_capacity(MAX_MESSAGE_BYTES);
+    socket.recv_buf(&mut response).await?;
+    listener.send_to(&response, client).await.map(drop)
 }
 
 async fn relay_connection(mut client: TcpStream, resolver: SocketAddr) -> io::Result<()> {

@@ -64,9 +64,9 @@ impl RunningCluster {
         let mut spec = ClusterSpec::clone(&self.spec());
         let is_taken = |other: &MasterSpec| other.name == master.name || other.peer == master.peer || other.api == master.api;
         ensure!(!spec.masters.iter().any(is_taken), "a master with the name or an address of {} already exists", master.name);
-        // The folder may hold the data of another cluster, or of an earlier master with this name.
-        let folder = self.layout.process(&master.name);
-        ensure!(!folder.exists(), "{} already exists; delete it first", folder.display());
+        // The directory may hold the data of another cluster, or of an earlier master with this name.
+        let dir = self.layout.process(&master.name);
+        ensure!(!dir.exists(), "{} already exists; delete it first", dir.display());
         spec.masters.push(master.clone());
         set_member_ids(&mut spec, ids);
         pki::issue(&self.layout, &spec, SystemClock.now())?;
@@ -76,7 +76,7 @@ impl RunningCluster {
         self.processes.start(&self.spec(), &master.name).await
     }
 
-    /// Stops a master that the group has removed, and deletes its folder. Does nothing if there is no such master.
+    /// Stops a master that the group has removed, and deletes its directory. Does nothing if there is no such master.
     pub async fn remove_master(&self, name: &str, ids: &BTreeMap<String, MemberId>) -> Result<()> {
         let _changing = self.changing.lock().await;
         let before = self.spec();
@@ -93,9 +93,9 @@ impl RunningCluster {
         self.replace_spec(spec)?;
         self.processes.remove(name).await?;
         network::remove_one(&before, name).await?;
-        let folder = self.layout.process(name);
-        if folder.exists() {
-            std::fs::remove_dir_all(&folder).with_context(|| format!("cannot delete {}", folder.display()))?;
+        let dir = self.layout.process(name);
+        if dir.exists() {
+            std::fs::remove_dir_all(&dir).with_context(|| format!("cannot delete {}", dir.display()))?;
         }
         info!(master = name, "master removed");
         Ok(())
@@ -111,8 +111,8 @@ impl RunningCluster {
             return Ok(node.name.clone());
         }
         let node = NodeSpec { on_demand, ..spec.new_node(name, zone)? };
-        let folder = self.layout.process(&node.name);
-        ensure!(!folder.exists(), "{} already exists; delete it first", folder.display());
+        let dir = self.layout.process(&node.name);
+        ensure!(!dir.exists(), "{} already exists; delete it first", dir.display());
         spec.nodes.push(node.clone());
         check_number_of_nodes(&self.spec(), &spec)?;
         pki::issue(&self.layout, &spec, SystemClock.now())?;
@@ -123,7 +123,7 @@ impl RunningCluster {
         Ok(node.name)
     }
 
-    /// Stops a node and its pods, and deletes its folder.
+    /// Stops a node and its pods, and deletes its directory.
     pub async fn remove_node(&self, name: &str) -> Result<()> {
         let _changing = self.changing.lock().await;
         let before = self.spec();
@@ -132,8 +132,8 @@ impl RunningCluster {
         clear_node(&self.layout, &before, name).await?;
         self.replace_spec(spec)?;
         network::remove_one(&before, name).await?;
-        let folder = self.layout.process(name);
-        remove_tree(&folder).with_context(|| format!("cannot delete {}", folder.display()))?;
+        let dir = self.layout.process(name);
+        remove_tree(&dir).with_context(|| format!("cannot delete {}", dir.display()))?;
         info!(node = name, "node removed");
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Creates a local cluster in its folder, or opens the existing one.
+//! Creates a local cluster in its directory, or opens the existing one.
 
 use std::{
     net::{SocketAddr, TcpListener},
@@ -25,7 +25,7 @@ const DAY_SECONDS: u64 = 24 * 3600;
 #[derive(Clone, Debug, Args)]
 pub struct UpArgs {
     #[command(flatten)]
-    pub folder: DataDirArgs,
+    pub dir: DataDirArgs,
     /// The number of masters: 1, 3 or 5. An even number tolerates no more failures than the odd number below it [default: 3].
     #[arg(long, value_name = "COUNT")]
     pub masters: Option<usize>,
@@ -89,7 +89,7 @@ impl NetnsChoice {
     }
 }
 
-/// Opens the cluster in a folder, or creates one. Issues the certificates that are missing.
+/// Opens the cluster in a directory, or creates one. Issues the certificates that are missing.
 pub async fn open_cluster(layout: &Layout, args: &UpArgs, options: &ClusterOptions, now: Timestamp) -> Result<ClusterSpec> {
     let spec = match ClusterSpec::load(layout)? {
         Some(mut spec) => {
@@ -167,7 +167,7 @@ fn check_runtime(options: &ClusterOptions) -> Result<()> {
 
 /// Plans a new cluster with these flags. Creates nothing.
 pub async fn plan(args: &UpArgs) -> Result<ClusterSpec> {
-    let layout = Layout::find(args.folder.data_dir.as_deref())?;
+    let layout = Layout::find(args.dir.data_dir.as_deref())?;
     layout.check_socket_path()?;
     let options = options(args)?;
     layout.check_space()?;
@@ -194,11 +194,11 @@ pub fn check_unchanged(layout: &Layout, spec: &ClusterSpec, args: &UpArgs) -> Re
             Some(value) => format!("with {flag} {value}"),
             None => format!("without {flag}"),
         };
-        let folder = layout.root().display();
+        let dir = layout.root().display();
         let purge = layout.command("down --purge");
         ensure!(
             !differs,
-            "{folder} holds a cluster that was made {made}; leave the flag out to resume it, or delete it with `{purge}`"
+            "{dir} holds a cluster that was made {made}; leave the flag out to resume it, or delete it with `{purge}`"
         );
         Ok(())
     };

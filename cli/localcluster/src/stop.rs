@@ -38,7 +38,7 @@ pub async fn clear(layout: &Layout, spec: &ClusterSpec) -> Result<()> {
     network::remove(spec).await
 }
 
-/// Deletes the folder, but nothing that is mounted in it.
+/// Deletes the directory, but nothing that is mounted in it.
 ///
 /// The cluster's spec is deleted last, so that an interrupted purge can be repeated.
 pub fn purge(layout: &Layout) -> std::io::Result<()> {
@@ -81,9 +81,9 @@ mod tests {
     #[test]
     #[ignore = "needs root to mount"]
     fn a_purge_stops_at_a_mounted_disk_and_can_be_repeated() {
-        let folder = tempfile::tempdir().unwrap();
-        let disk = folder.path().join("disk");
-        let layout = Layout::at(folder.path().join("cluster"));
+        let dir = tempfile::tempdir().unwrap();
+        let disk = dir.path().join("disk");
+        let layout = Layout::at(dir.path().join("cluster"));
         let volumes = layout.process("node-1").join("pods/volumes");
         fs::create_dir_all(disk.join("table")).unwrap();
         fs::create_dir_all(&volumes).unwrap();

@@ -28,7 +28,7 @@ use trireme_transport::{
 
 use crate::{
     balancer,
-    control::{Action, Answer, Process, Request},
+    control::{Action, ControlResponse, Process, Request},
     cuts::{self, Cuts},
     launch,
     layout::Layout,
@@ -42,7 +42,7 @@ use crate::{
 /// The pause after a failure to accept a connection.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// The right to run the one supervisor of a folder.
+/// The right to run the one supervisor of a directory.
 pub struct Lock {
     _file: Flock<File>,
 }
@@ -50,7 +50,7 @@ pub struct Lock {
 impl Lock {
     /// `None` when another supervisor holds it.
     pub fn take(layout: &Layout) -> Result<Option<Self>> {
-        certificates::create_private_folder(layout.root())?;
+        certificates::create_private_dir(layout.root())?;
         let path = layout.lock();
         let file = OpenOptions::new()
             .create(true)
@@ -150,7 +150,7 @@ impl Supervisor {
                     let supervisor = self.clone();
                     let shutdown = shutdown.clone();
                     answering.spawn(async move {
-                        if let Err(error) = supervisor.answer(stream, shutdown).await {
+                        if let Err(error) = supervisor.respond(stream, shutdown).await {
                             warn!("failed to respond to a command: {error:#}");
                         }
                     });
@@ -165,22 +165,22 @@ impl Supervisor {
         answering.wait().await;
     }
 
-    async fn answer(&self, stream: UnixStream, shutdown: CancellationToken) -> Result<()> {
+    async fn respond(&self, stream: UnixStream, shutdown: CancellationToken) -> Result<()> {
         let mut stream = BufReader::new(stream);
         let mut line = String::new();
         stream.read_line(&mut line).await?;
         let request: Request = serde_json::from_str(&line)?;
         info!(?request, "command");
-        let answer = match self.execute(&request).await {
+        let response = match self.execute(&request).await {
             Ok(processes) => {
                 let cuts = self.cuts.lock().await;
-                Answer::Processes(
+                ControlResponse::Processes(
                     processes.into_iter().map(|process| Process { cut: cuts.of(&process.name), ..process }).collect(),
                 )
             }
-            Err(error) => Answer::Refused(format!("{error:#}")),
+            Err(error) => ControlResponse::Refused(format!("{error:#}")),
         };
-        let mut line = serde_json::to_string(&answer)?;
+        let mut line = serde_json::to_string(&response)?;
         line.push('\n');
         stream.write_all(line.as_bytes()).await?;
         stream.shutdown().await?;
@@ -274,10 +274,10 @@ async fn connect_nodes(mut specs: watch::Receiver<Arc<ClusterSpec>>, api: kube::
 
 /// Writes the plug-in `local`, which calls this program.
 fn install_provider(layout: &Layout) -> Result<()> {
-    let [program, folder] = [launch::own_path()?.as_path(), layout.root()].map(|path| shell_word(&path.to_string_lossy()));
-    let script = format!("#!/bin/sh\nexec {program} provider local --data-dir {folder} \"$@\"\n");
+    let [program, dir] = [launch::own_path()?.as_path(), layout.root()].map(|path| shell_word(&path.to_string_lossy()));
+    let script = format!("#!/bin/sh\nexec {program} provider local --data-dir {dir} \"$@\"\n");
     let path = layout.providers().join("local");
-    certificates::create_private_folder(&layout.providers())?;
+    certificates::create_private_dir(&layout.providers())?;
     certificates::write_private(&path, script.as_bytes())?;
     Ok(std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o700))?)
 }

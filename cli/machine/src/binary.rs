@@ -115,19 +115,19 @@ pub fn processor(path: &Path) -> Result<&'static str> {
 /// Copies a binary durably. `to` is complete at every moment, and processes that run it are not disturbed.
 pub fn copy(from: &str, to: &str) -> Result<()> {
     let temporary = partial(Path::new(to));
-    let folder = temporary.parent().unwrap_or(Path::new("/"));
+    let dir = temporary.parent().unwrap_or(Path::new("/"));
     let copying = || {
-        fs::create_dir_all(folder)?;
+        fs::create_dir_all(dir)?;
         fs::copy(from, &temporary)?;
         fs::set_permissions(&temporary, fs::Permissions::from_mode(0o755))?;
         File::open(&temporary)?.sync_all()?;
         fs::rename(&temporary, to)?;
-        File::open(folder)?.sync_all()
+        File::open(dir)?.sync_all()
     };
     copying().inspect_err(|_| drop(fs::remove_file(&temporary))).with_context(|| format!("cannot write {to}"))
 }
 
-/// Runs a command of a trireme binary, and returns what it prints. The error is the first line of its complaint.
+/// Runs a command of a trireme binary, and returns what it prints. The error is the first line of its problem.
 pub async fn run(program: &str, arguments: &[&str]) -> Result<String> {
     let mut command = Command::from(launch::command(Path::new(program), None, &[]));
     command.args(arguments).kill_on_drop(true);
@@ -139,9 +139,9 @@ pub async fn run(program: &str, arguments: &[&str]) -> Result<String> {
         }
         sleep(BUSY_PAUSE).await;
     };
-    let complaint = String::from_utf8_lossy(&output.stderr);
-    let complaint = complaint.lines().next().map(|line| line.trim_start_matches("trireme: ").trim_start_matches("error: "));
-    ensure!(output.status.success(), "{}", complaint.map_or_else(|| output.status.to_string(), str::to_owned));
+    let problem = String::from_utf8_lossy(&output.stderr);
+    let problem = problem.lines().next().map(|line| line.trim_start_matches("trireme: ").trim_start_matches("error: "));
+    ensure!(output.status.success(), "{}", problem.map_or_else(|| output.status.to_string(), str::to_owned));
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 

@@ -14,17 +14,17 @@ use trireme_primitives::{
     names,
 };
 use trireme_transport::certificates::{
-    API_NAMES, Authority, Certificate, CertificateIssuer, KeyFolder, Lifetime, admin_paths, write_private,
+    API_NAMES, Certificate, CertificateAuthority, CertificateIssuer, KeyDir, Lifetime, admin_paths, write_private,
 };
 
 use crate::description::Machine;
 
-pub fn files() -> KeyFolder {
-    KeyFolder::new(Path::new(PKI))
+pub fn files() -> KeyDir {
+    KeyDir::new(Path::new(PKI))
 }
 
 /// The content of this machine's `ca.crt`.
-pub fn own_authorities() -> Result<String> {
+pub fn own_ca_bundle() -> Result<String> {
     let path = files().certificate("ca");
     trireme_text::read_file(&path).with_context(|| format!("cannot read {}", path.display()))
 }
@@ -99,7 +99,7 @@ pub fn parse_api_name(text: &str) -> Result<String> {
 pub fn issue_for_master(machine: &Machine, cluster_id: &str, names: &CommonNames, shared_address: Option<IpAddr>) -> Result<()> {
     let pki = Path::new(PKI);
     let _lock = files().lock()?;
-    let issuing = CertificateIssuer { authority: &Authority::load(pki)?, lifetime: names.lifetime, now: SystemClock.now() };
+    let issuing = CertificateIssuer { ca: &CertificateAuthority::load(pki)?, lifetime: names.lifetime, now: SystemClock.now() };
     let addresses = [&[machine.address], names.addresses.as_slice()].concat();
     issuing.master(pki, &machine.name, cluster_id, &addresses, &names.dns_names)?;
     issuing.admin(pki)?;
@@ -118,8 +118,11 @@ pub fn issue_for_master(machine: &Machine, cluster_id: &str, names: &CommonNames
 pub fn issue_for_own_node(machine: &Machine, second_address: Option<IpAddr>) -> Result<()> {
     let pki = Path::new(PKI);
     let _lock = files().lock()?;
-    let issuing =
-        CertificateIssuer { authority: &Authority::load(pki)?, lifetime: api_certificate()?.lifetime(), now: SystemClock.now() };
+    let issuing = CertificateIssuer {
+        ca: &CertificateAuthority::load(pki)?,
+        lifetime: api_certificate()?.lifetime(),
+        now: SystemClock.now(),
+    };
     let addresses: Vec<IpAddr> = [machine.address].into_iter().chain(second_address).collect();
     issuing.node(pki, &machine.name, &addresses).map(drop)
 }

@@ -177,9 +177,9 @@ impl Cluster {
     /// Asks every machine for the status of each of its services.
     pub async fn survey(&self) -> Result<Survey> {
         let requests: Vec<_> = self.machines().await?.into_iter().map(ask_for_statuses).collect();
-        let mut answers = stream::iter(requests).buffered(CONCURRENT_STATUS_REQUESTS);
+        let mut responses = stream::iter(requests).buffered(CONCURRENT_STATUS_REQUESTS);
         let mut survey = Survey::default();
-        while let Some((client, statuses)) = answers.next().await {
+        while let Some((client, statuses)) = responses.next().await {
             match statuses {
                 Ok(statuses) => survey.responding.push((client, statuses)),
                 Err(error) => survey.silent.push((client, error)),

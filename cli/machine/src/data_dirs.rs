@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use serde_json::json;
 use trireme_output::say;
-use trireme_transport::certificates::{create_private_folder, write_private};
+use trireme_transport::certificates::{create_private_dir, write_private};
 
 use crate::{
     description::{Machine, Role},
@@ -50,7 +50,8 @@ impl DataDirFlags {
     }
 }
 
-/// Parses the value of a flag. The path also appears in a systemd unit and in mount options, which give other characters a meaning.
+/// Parses the value of a flag. The path also appears in a systemd unit and in mount options, which give other characters a
+/// meaning.
 fn parse(text: &str) -> Result<PathBuf> {
     let path = Path::new(text);
     ensure!(
@@ -103,7 +104,7 @@ pub async fn relocate(service: Service, machine: &Machine, target: &Path) -> Res
         "{} is not empty; choose an empty or a new directory",
         target.display()
     );
-    create_private_folder(target)?;
+    create_private_dir(target)?;
     write_private(&target.join(MARKER), b"")?;
 
     say!("Moving the {}'s data to {}.", service.name(), target.display());

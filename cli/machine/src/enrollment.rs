@@ -32,7 +32,7 @@ use trireme_transport::certificates::{Credentials, write_private};
 
 use crate::{
     binary,
-    certificates::own_authorities,
+    certificates::own_ca_bundle,
     certificates::{self, CommonNames, files},
     cluster::Cluster,
     control::messages::RoleChange,
@@ -100,8 +100,8 @@ impl<'a> Enrollment<'a> {
     /// Returns when every service of the machine's role is ready, and it has no others.
     pub async fn run(&self) -> Result<()> {
         let machine = self.machine();
-        if own_authorities().is_err() {
-            write_private(&files().certificate("ca"), self.admission.authorities.as_bytes())?;
+        if own_ca_bundle().is_err() {
+            write_private(&files().certificate("ca"), self.admission.ca_bundle.as_bytes())?;
         }
         // Only a master can drain and delete a Node. So the node goes before a master is removed, or after one is added.
         if installed::admin_paths().is_ok() {
@@ -215,10 +215,7 @@ impl<'a> Enrollment<'a> {
         let names = match &self.admission.master {
             Some(grant) => {
                 let _lock = files().lock()?;
-                files().write(
-                    "ca",
-                    &Credentials { certificate: self.admission.authorities.clone(), key: grant.authority_key.clone() },
-                )?;
+                files().write("ca", &Credentials { certificate: self.admission.ca_bundle.clone(), key: grant.ca_key.clone() })?;
                 imported::write_keys(&grant.imported_keys)?;
                 grant.names.clone()
             }
@@ -229,7 +226,8 @@ impl<'a> Enrollment<'a> {
         settings::write_file(settings::NODE_DEFAULTS, &self.admission.settings.node)
     }
 
-    /// Takes the member out of the group while it runs, because the quorum may need it for that. Then deletes its data and its keys.
+    /// Takes the member out of the group while it runs, because the quorum may need it for that. Then deletes its data and its
+    /// keys.
     async fn remove_member(&self) -> Result<()> {
         say!("Removing the {}.", if is_tie_breaker()? { "tie-breaker" } else { "master" });
         if self.machine().role.has_node() && installed::admin_paths().is_ok() {
@@ -339,7 +337,7 @@ pub async fn rejoin_if_replaced() -> Result<()> {
 async fn rejoin(successor: SocketAddr) -> Result<()> {
     say!("The cluster was recovered at {}; joining it.", successor.ip());
     let description = Description::load_existing()?;
-    let masters = MastersClient::of(&client::master(successor, &own_authorities()?)?);
+    let masters = MastersClient::of(&client::master(successor, &own_ca_bundle()?)?);
     let rejoined = async { Enrollment::with_secret(&description, masters, Chosen::default()).await?.run().await }.await;
     if rejoined.is_err() && services::has_systemd() {
         // The service finds the recovered cluster again, and starts another attempt.

@@ -34,9 +34,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// For a whole call with JSON, and for the body of such a request.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 const REQUEST_LIMIT_BYTES: usize = 64 << 10;
-const ANSWER_LIMIT_BYTES: usize = 64 << 20;
+const RESPONSE_LIMIT_BYTES: usize = 64 << 20;
 
-/// An answer that is no success.
+/// A response that is no success.
 #[derive(Debug)]
 pub struct Refusal {
     pub status: StatusCode,
@@ -91,9 +91,9 @@ impl IntoResponse for Refusal {
     }
 }
 
-pub type Answer = Result<Response, Refusal>;
+pub type HandlerResult = Result<Response, Refusal>;
 
-pub fn answer(value: &impl Serialize) -> Answer {
+pub fn respond(value: &impl Serialize) -> HandlerResult {
     let text = serde_json::to_string(value).context("cannot encode the response")?;
     Ok(([(header::CONTENT_TYPE, "application/json")], text).into_response())
 }
@@ -130,7 +130,7 @@ impl Server {
         Self { address, name: name.to_owned(), tls, via: None }
     }
 
-    /// Returns when the answer starts. The error is a [`Refusal`] if the server has answered.
+    /// Returns when the response starts. The error is a [`Refusal`] if the server has answered.
     pub async fn send(&self, method: Method, path: &str, body: Body) -> Result<Body> {
         let stream = match self.via {
             Some(master) => {
@@ -190,11 +190,11 @@ impl Server {
     }
 
     async fn call<T: DeserializeOwned>(&self, method: Method, path: &str, body: Body) -> Result<T> {
-        let calling = async { read_answer(self.send(method, path, body).await?).await };
+        let calling = async { read_response(self.send(method, path, body).await?).await };
         timeout(CALL_TIMEOUT, calling).await.with_context(|| format!("{} does not respond", self.address))?
     }
 }
 
-pub async fn read_answer<T: DeserializeOwned>(body: Body) -> Result<T> {
-    serde_json::from_slice(&to_bytes(body, ANSWER_LIMIT_BYTES).await?).context("cannot read the response")
+pub async fn read_response<T: DeserializeOwned>(body: Body) -> Result<T> {
+    serde_json::from_slice(&to_bytes(body, RESPONSE_LIMIT_BYTES).await?).context("cannot read the response")
 }

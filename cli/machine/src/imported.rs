@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use trireme_migrate::takeover::ApiBlock;
-use trireme_transport::certificates::{create_private_folder, write_private};
+use trireme_transport::certificates::{create_private_dir, write_private};
 
 use crate::{
     description::{ImportStage, PendingImport},
@@ -55,7 +55,7 @@ pub fn read_keys() -> Result<BTreeMap<String, String>> {
 pub fn write_keys(keys: &BTreeMap<String, String>) -> Result<()> {
     for (name, content) in keys {
         ensure!(Path::new(name).file_name().is_some_and(|plain| plain == name.as_str()), "{name:?} is not the name of a file");
-        create_private_folder(Path::new(KEYS))?;
+        create_private_dir(Path::new(KEYS))?;
         write_private(&Path::new(KEYS).join(name), content.as_bytes())?;
     }
     Ok(())

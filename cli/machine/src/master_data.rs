@@ -11,7 +11,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
-use trireme_consensus::{LOG_FOLDER, STATE_FOLDER};
+use trireme_consensus::{LOG_DIR, STATE_DIR};
 use trireme_output::say;
 use trireme_primitives::clock::{Clock, SystemClock};
 use trireme_storage::{
@@ -21,13 +21,13 @@ use trireme_storage::{
     },
     state_machine::StateMachine,
 };
-use trireme_transport::certificates::{create_private_folder, write_private};
+use trireme_transport::certificates::{create_private_dir, write_private};
 
 use crate::services::{copy_into, remove};
 
-pub(crate) const PARTS: [&str; 2] = [LOG_FOLDER, STATE_FOLDER];
+pub(crate) const PARTS: [&str; 2] = [LOG_DIR, STATE_DIR];
 /// Holds a copy of the old data, or the new data until they are in place.
-const WORK_FOLDER: &str = "recovering";
+const WORK_DIR: &str = "recovering";
 /// A snapshot that `recover` has fetched from a bucket.
 pub(crate) const DOWNLOAD_FILE: &str = "download.snapshot";
 /// In the master's data directory: a snapshot that waits for its upload.
@@ -37,23 +37,23 @@ const RECOVERY_FILE: &str = "recovery.json";
 
 /// Whether the directory has a Raft log. A master creates one before anything else.
 pub fn exists(data: &Path) -> bool {
-    fs::read_dir(data.join(LOG_FOLDER)).is_ok_and(|mut entries| entries.next().is_some())
+    fs::read_dir(data.join(LOG_DIR)).is_ok_and(|mut entries| entries.next().is_some())
 }
 
-pub(crate) fn work_folder(data: &Path) -> PathBuf {
-    data.join(WORK_FOLDER)
+pub(crate) fn work_dir(data: &Path) -> PathBuf {
+    data.join(WORK_DIR)
 }
 
 /// Copies the data to the work directory, and applies the whole log to the copy. The caller removes the work directory.
 pub(crate) async fn salvage(data: &Path) -> Result<StateMachine> {
     ensure!(exists(data), "this master has no data");
-    let work = work_folder(data);
+    let work = work_dir(data);
     remove(&work)?;
-    create_private_folder(&work)?;
+    create_private_dir(&work)?;
     copy_into(&PARTS.map(|part| data.join(part)), &work).await?;
     let reading = async {
-        let log = SegmentEngine::open(work.join(LOG_FOLDER))?;
-        let state = RocksEngine::open(work.join(STATE_FOLDER), RocksOptions::for_state())?;
+        let log = SegmentEngine::open(work.join(LOG_DIR))?;
+        let state = RocksEngine::open(work.join(STATE_DIR), RocksOptions::for_state())?;
         anyhow::Ok(trireme_consensus::salvage(Arc::new(log), Arc::new(state)).await?)
     };
     let state = reading.await.context("this master's data cannot be used")?;
@@ -64,7 +64,7 @@ pub(crate) async fn salvage(data: &Path) -> Result<StateMachine> {
 
 /// Moves the log and the state out of the way.
 pub(crate) fn put_aside(data: &Path) -> Result<()> {
-    let aside = new_aside_folder(data);
+    let aside = new_aside_dir(data);
     for part in PARTS {
         move_part(part, data, &aside)?;
     }
@@ -73,7 +73,7 @@ pub(crate) fn put_aside(data: &Path) -> Result<()> {
 }
 
 /// Inside the data directory, which may be a disk of its own.
-fn new_aside_folder(data: &Path) -> PathBuf {
+fn new_aside_dir(data: &Path) -> PathBuf {
     data.join(format!("before-recovery-{}", SystemClock.now().as_millisecond()))
 }
 
@@ -82,7 +82,7 @@ fn move_part(part: &str, from: &Path, to: &Path) -> Result<()> {
     if !from.join(part).exists() {
         return Ok(());
     }
-    create_private_folder(to)?;
+    create_private_dir(to)?;
     fs::rename(from.join(part), to.join(part)).with_context(|| format!("cannot move data to {}", to.display()))
 }
 
@@ -95,15 +95,15 @@ fn say_where_earlier_data_are(aside: &Path) {
 /// Moves the new data in the work directory into a data directory that has none. Can be repeated.
 pub(crate) fn move_into_place(data: &Path) -> Result<()> {
     for part in PARTS {
-        move_part(part, &work_folder(data), data)?;
+        move_part(part, &work_dir(data), data)?;
     }
     fs::File::open(data)?.sync_all()?;
-    remove(work_folder(data))
+    remove(work_dir(data))
 }
 
 /// Deletes what a master has stored, and the directory unless it has other files or is a mount point.
 pub(crate) fn delete(data: &Path) -> Result<()> {
-    for name in PARTS.into_iter().chain([WORK_FOLDER, UPLOAD_FILE, DOWNLOAD_FILE]) {
+    for name in PARTS.into_iter().chain([WORK_DIR, UPLOAD_FILE, DOWNLOAD_FILE]) {
         remove(data.join(name))?;
     }
     let _has_other_files = fs::remove_dir(data);
@@ -125,13 +125,13 @@ pub(crate) struct PendingRecovery {
 
 impl PendingRecovery {
     pub fn begin(data: &Path, cluster_id: String, snapshot: Option<PathBuf>, report: String) -> Result<Self> {
-        let recovery = Self { cluster_id, snapshot, report, aside: new_aside_folder(data) };
-        write_private(&work_folder(data).join(RECOVERY_FILE), &serde_json::to_vec(&recovery)?)?;
+        let recovery = Self { cluster_id, snapshot, report, aside: new_aside_dir(data) };
+        write_private(&work_dir(data).join(RECOVERY_FILE), &serde_json::to_vec(&recovery)?)?;
         Ok(recovery)
     }
 
     pub fn find(data: &Path) -> Result<Option<Self>> {
-        let path = work_folder(data).join(RECOVERY_FILE);
+        let path = work_dir(data).join(RECOVERY_FILE);
         if !path.exists() {
             return Ok(None);
         }
@@ -141,7 +141,7 @@ impl PendingRecovery {
 
     /// Puts the old data aside, and the new data in their place. Can be repeated.
     pub fn switch_data(&self, data: &Path) -> Result<()> {
-        let work = work_folder(data);
+        let work = work_dir(data);
         for part in PARTS {
             if work.join(part).exists() {
                 move_part(part, data, &self.aside)?;
@@ -167,15 +167,15 @@ pub fn check_no_recovery_is_pending(data: &Path) -> Result<()> {
 mod tests {
     use super::*;
 
-    fn fill(folder: &Path, content: &str) {
+    fn fill(dir: &Path, content: &str) {
         for part in PARTS {
-            fs::create_dir_all(folder.join(part)).unwrap();
-            fs::write(folder.join(part).join("file"), content).unwrap();
+            fs::create_dir_all(dir.join(part)).unwrap();
+            fs::write(dir.join(part).join("file"), content).unwrap();
         }
     }
 
-    fn contents(folder: &Path) -> [String; 2] {
-        PARTS.map(|part| fs::read_to_string(folder.join(part).join("file")).unwrap())
+    fn contents(dir: &Path) -> [String; 2] {
+        PARTS.map(|part| fs::read_to_string(dir.join(part).join("file")).unwrap())
     }
 
     #[test]
@@ -183,7 +183,7 @@ mod tests {
         for finished_moves in 0..=4 {
             let root = tempfile::tempdir().unwrap();
             let data = root.path();
-            let work = work_folder(data);
+            let work = work_dir(data);
             fill(data, "old");
             fill(&work, "new");
             let begun = PendingRecovery::begin(data, "id".to_owned(), None, String::new()).unwrap();

@@ -18,7 +18,7 @@ use trireme_transport::{certificates::TlsPaths, tls};
 
 use crate::{
     binary,
-    certificates::own_authorities,
+    certificates::own_ca_bundle,
     description::{Machine, Role},
     https::Server,
     known_masters::NodeMasters,
@@ -109,7 +109,7 @@ async fn check_master(machine: &Machine) -> Result<()> {
 }
 
 async fn check_tie_breaker(machine: &Machine) -> Result<()> {
-    let tls = Arc::new(tls::anonymous_client(&own_authorities()?)?);
+    let tls = Arc::new(tls::anonymous_client(&own_ca_bundle()?)?);
     Server::new(SocketAddr::new(machine.address, NODE_PORT), &machine.name, tls).get(READY).await
 }
 
@@ -142,5 +142,5 @@ pub fn masters_of_node() -> Result<Vec<String>> {
 
 /// A client with the certificate of this machine's node.
 pub fn node_client() -> Result<Client> {
-    client::connect(masters_of_node()?, tls::client(&TlsPaths::in_folder(Path::new(PKI), "node"))?)
+    client::connect(masters_of_node()?, tls::client(&TlsPaths::in_dir(Path::new(PKI), "node"))?)
 }

@@ -12,7 +12,7 @@ use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use tokio::process::Command;
 use trireme_admin::{
-    installed::FOLDER,
+    installed::DIR,
     settings_file::{self, flag_value},
 };
 use trireme_containers::{
@@ -48,7 +48,7 @@ impl Service {
     }
 
     pub fn settings_file(self) -> String {
-        format!("{FOLDER}/{}.yaml", self.name())
+        format!("{DIR}/{}.yaml", self.name())
     }
 
     pub fn has_settings(self) -> bool {
@@ -88,8 +88,8 @@ impl Service {
         format!("/run/trireme-{}.pid", self.name()).into()
     }
 
-    /// A service may fail for a long time, for example without its disk, so the unit retries without a limit. Containers outlive the
-    /// agent, and the process that upgrades the machine outlives both, so systemd must stop only the main process.
+    /// A service may fail for a long time, for example without its disk, so the unit retries without a limit. Containers outlive
+    /// the agent, and the process that upgrades the machine outlives both, so systemd must stop only the main process.
     fn unit_text(self) -> String {
         let after = match self {
             Service::Master => "",
@@ -203,11 +203,11 @@ fn write_public(path: &Path, text: &str) -> std::io::Result<()> {
 
 /// Stops the containers of this machine's node, and removes their network, mounts and cgroup. The agent must have stopped.
 pub async fn stop_pods(node: &str) -> Result<()> {
-    let folder = Service::Node.data_dir();
-    if Service::Node.has_settings() && folder.exists() {
+    let dir = Service::Node.data_dir();
+    if Service::Node.has_settings() && dir.exists() {
         let stopping = binary::run(binary::OWN, &["stop-pods", "--config", &Service::Node.settings_file()]).await;
         stopping.context("cannot stop the pods")?;
-        let cgroup = cgroup_root(&folder, node);
+        let cgroup = cgroup_root(&dir, node);
         remove_node_cgroup(&cgroup).with_context(|| format!("cannot remove the cgroup {}", cgroup.display()))?;
     }
     Ok(())
@@ -237,7 +237,7 @@ pub fn tail_command(files: impl IntoIterator<Item = PathBuf>, lines: u32, follow
     command
 }
 
-/// Removes a file or a folder, if it exists.
+/// Removes a file or a directory, if it exists.
 pub fn remove(path: impl AsRef<Path>) -> Result<()> {
     remove_tree(path.as_ref()).with_context(|| format!("cannot delete {}", path.as_ref().display()))
 }
@@ -254,14 +254,14 @@ pub fn remove_or_empty(path: &Path) -> Result<()> {
 pub async fn copy_into(sources: &[PathBuf], target: &Path) -> Result<()> {
     let copied =
         Command::new("cp").args(["-a", "--reflink=auto"]).args(sources).arg(target).output().await.context("cannot run cp")?;
-    let complaint = String::from_utf8_lossy(&copied.stderr);
-    ensure!(copied.status.success(), "cannot copy the data: {}", complaint.lines().next().unwrap_or_default());
+    let problem = String::from_utf8_lossy(&copied.stderr);
+    ensure!(copied.status.success(), "cannot copy the data: {}", problem.lines().next().unwrap_or_default());
     Ok(())
 }
 
 async fn systemctl(arguments: &[&str]) -> Result<String> {
     let output = Command::new("systemctl").args(arguments).output().await.context("cannot run systemctl")?;
-    let complaint = String::from_utf8_lossy(&output.stderr).replace('\n', " ");
-    ensure!(output.status.success(), "`systemctl {}` failed: {}", arguments.join(" "), complaint.trim());
+    let problem = String::from_utf8_lossy(&output.stderr).replace('\n', " ");
+    ensure!(output.status.success(), "`systemctl {}` failed: {}", arguments.join(" "), problem.trim());
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

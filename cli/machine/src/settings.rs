@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// Where the masters of a new cluster save snapshots.
-pub const SNAPSHOT_FOLDER: &str = "/var/lib/trireme-snapshots";
+pub const SNAPSHOT_DIR: &str = "/var/lib/trireme-snapshots";
 /// On masters: the settings that were given to all nodes. Nodes that join get them too.
 pub const NODE_DEFAULTS: &str = "/etc/trireme/node-defaults.yaml";
 

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use trireme_apiserver::SigningKey;
 use trireme_output::remark;
 use trireme_schema::json::Json;
-use trireme_transport::certificates::{Authority, Certificate, Credentials, Lifetime, Subject};
+use trireme_transport::certificates::{Certificate, CertificateAuthority, Credentials, Lifetime, Subject};
 
 use crate::control_plane::ControlPlane;
 
@@ -90,7 +90,7 @@ impl ImportedKeys {
     /// k3s has a second CA for clients, which is the only one that its kubelets accept.
     fn add_client_ca(&mut self, client_ca: &Credentials, now: Timestamp) -> Result<()> {
         self.trust(&client_ca.certificate);
-        let issued = Authority::new(client_ca)?.issue(&Subject::node_client(), CLIENT_LIFETIME, now)?;
+        let issued = CertificateAuthority::new(client_ca)?.issue(&Subject::node_client(), CLIENT_LIFETIME, now)?;
         self.add("kubelet-client-certificate", "kubelet-client.crt", issued.certificate);
         self.add("kubelet-client-key", "kubelet-client.key", issued.key);
         Ok(())
@@ -116,7 +116,8 @@ impl ImportedKeys {
 
     fn add_front_proxy(&mut self, ca: &Credentials, old: &ControlPlane, now: Timestamp) -> Result<()> {
         let common_name = old.proxy_names.first().map_or("front-proxy-client", String::as_str).to_owned();
-        let issued = Authority::new(ca)?.issue(&Subject { common_name, ..Subject::default() }, CLIENT_LIFETIME, now)?;
+        let issued =
+            CertificateAuthority::new(ca)?.issue(&Subject { common_name, ..Subject::default() }, CLIENT_LIFETIME, now)?;
         self.add("requestheader-client-ca-file", "front-proxy-ca.crt", ca.certificate.clone());
         self.add("proxy-client-cert-file", "front-proxy-client.crt", issued.certificate);
         self.add("proxy-client-key-file", "front-proxy-client.key", issued.key);
@@ -139,13 +140,14 @@ impl KeyDirectory {
 
     fn ca(&self, name: &str) -> Result<Credentials> {
         let ca = Credentials { certificate: self.read(&format!("{name}.crt"))?, key: self.read(&format!("{name}.key"))? };
-        Authority::new(&ca).with_context(|| format!("cannot sign with {}", self.0.join(format!("{name}.key")).display()))?;
+        CertificateAuthority::new(&ca)
+            .with_context(|| format!("cannot sign with {}", self.0.join(format!("{name}.key")).display()))?;
         Ok(ca)
     }
 }
 
-/// Encrypts the same resources as the old configuration, with a new key: Trireme has only one of Kubernetes' providers. If the old
-/// file cannot be read, those are the Secrets.
+/// Encrypts the same resources as the old configuration, with a new key: Trireme has only one of Kubernetes' providers. If the
+/// old file cannot be read, those are the Secrets.
 fn new_encryption_config(old_file: &Path) -> Result<String> {
     let old_text = trireme_text::read_file(old_file).unwrap_or_default();
     let old: Value = trireme_text::yaml::from_str(&old_text).unwrap_or_default();

@@ -59,9 +59,9 @@ pub fn confirm(warning: &str) -> Result<()> {
         return Ok(());
     }
     remark!("{warning}\nContinue? [y/N]");
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer).context("cannot read the answer")?;
-    ensure!(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"), "nothing was stopped or deleted");
+    let mut response = String::new();
+    io::stdin().read_line(&mut response).context("cannot read the response")?;
+    ensure!(matches!(response.trim().to_lowercase().as_str(), "y" | "yes"), "nothing was stopped or deleted");
     Ok(())
 }
 

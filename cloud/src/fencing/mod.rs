@@ -1,7 +1,8 @@
 //! Node fencing. A silent node with a pod that must not run twice goes through these steps, which its taints record:
 //!
 //! 1. It gets the taint `trireme.io/fencing`, if the limits allow one more.
-//! 2. Its provider is asked to power it off, until it answers that the machine is off. Without a provider, a node with self-fencing is
+//! 2. Its provider is asked to power it off, until it answers that the machine is off. Without a provider, a node with
+//! self-fencing is
 //!    given the time to stop those pods itself.
 //! 3. It gets the taint `out-of-service`. Kubernetes' controllers then delete its pods and detach its volumes.
 //! 4. Someone starts the machine, or its provider does. When the node is ready and its old pods are gone, it loses both taints.
@@ -194,7 +195,7 @@ impl Fencer {
                 refused => refused,
             };
             if let Err(obstacle) = allowed {
-                return self.complain(node, &provider, "FencingRefused", &obstacle.to_string());
+                return self.report_problem(node, &provider, "FencingRefused", &obstacle.to_string());
             }
             let message =
                 format!("The node is unreachable, and the pod {pod} must not run twice. Asking {provider} to power it off");
@@ -202,7 +203,7 @@ impl Fencer {
         } else if let (Some(fencing), Some(pod)) = (SelfFencing::of(node), &pods.waiting_with_state) {
             // No limit applies, because a node that is cut off stops its pods in any case. Its lease lets it sit out a pause.
             if fencing.peers.is_empty() {
-                return self.complain(node, BY_ITSELF, "FencingRefused", &Obstacle::NoPeers.to_string());
+                return self.report_problem(node, BY_ITSELF, "FencingRefused", &Obstacle::NoPeers.to_string());
             }
             let message =
                 format!("The node is unreachable, and the pod {pod} must not run twice. Waiting for the node to stop it");
@@ -215,7 +216,7 @@ impl Fencer {
     async fn mark(&mut self, node: &Arc<Node>, fenced_by: &str, message: String) {
         let own_name = name(&node.metadata);
         let mark = Taint { time_added: Some(Time(self.cloud.now())), ..taint(FENCING, Some(fenced_by), "NoSchedule") };
-        // A write without an answer may have succeeded. The next pass tries again if it has not.
+        // A write without a response may have succeeded. The next pass tries again if it has not.
         if let Err(error) = add_taint(&self.cloud.config.client, node, mark).await {
             tracing::debug!(node = own_name, %error, "failed to mark a node for fencing; retrying");
             return;
@@ -233,7 +234,7 @@ impl Fencer {
             match ended {
                 Ok(Err(NotOff::Api(error))) => tracing::debug!(node = own_name, %error, "failed to taint a node; retrying"),
                 Ok(Err(NotOff::StillOn) | Ok(())) => {}
-                Ok(Err(failure)) => self.complain(node, provider, "FencingFailed", &failure.to_string()),
+                Ok(Err(failure)) => self.report_problem(node, provider, "FencingFailed", &failure.to_string()),
                 Err(error) => tracing::error!(node = own_name, %error, "panic while powering a node off; retrying"),
             }
             return;
@@ -256,7 +257,7 @@ impl Fencer {
         self.attempts.insert(own_name.to_owned(), AbortOnDropHandle::new(attempt));
     }
 
-    fn complain(&mut self, node: &Node, provider: &str, reason: &'static str, why: &str) {
+    fn report_problem(&mut self, node: &Node, provider: &str, reason: &'static str, why: &str) {
         let own_name = name(&node.metadata);
         let outcome = if provider == BY_ITSELF { "is not fenced" } else { "is not powered off" };
         let problem = (provider.to_owned(), Finding::fails(reason, format!("{own_name} {outcome}: {why}")));

@@ -38,16 +38,16 @@ pub async fn keeps_quorum(cloud: &Cloud, node: &Node, also_fenced: &[Arc<Node>])
     let mut off = cloud.nodes.list();
     off.retain(|other| fenced_by(other).is_some());
     let stays_on = |voter: &&Voter| !voter.runs_on(node) && !off.iter().chain(also_fenced).any(|other| voter.runs_on(other));
-    let answers = join_all(voters.iter().filter(stays_on).map(|voter| masters.answers(&voter.name))).await;
-    check_quorum(answers.into_iter().filter(|answers| *answers).count(), voters.len())
+    let responses = join_all(voters.iter().filter(stays_on).map(|voter| masters.answers(&voter.name))).await;
+    check_quorum(responses.into_iter().filter(|responses| *responses).count(), voters.len())
 }
 
 /// `node` is the Node as it was before the call. If it changes meanwhile, the machine may run again, and the taint is refused.
 pub async fn attempt(cloud: &Cloud, plugin: &Plugin, node: &Node) -> Result<(), NotOff> {
     let name = name(&node.metadata);
     keeps_quorum(cloud, node, &[]).await?;
-    let answer = plugin.power_off(Request::about_node(node)).await;
-    if !cloud.config.skips_confirmation && !answer? {
+    let response = plugin.power_off(Request::about_node(node)).await;
+    if !cloud.config.skips_confirmation && !response? {
         return Err(NotOff::StillOn);
     }
     add_taint(&cloud.config.client, node, out_of_service()).await?;

@@ -112,12 +112,12 @@ mod tests {
     #[tokio::test]
     async fn a_throttled_call_is_repeated_but_does_not_count_as_a_failure() {
         for (exit_code, failures) in [(1, 1), (75, 0)] {
-            let folder = tempfile::tempdir().unwrap();
-            let program = folder.path().join("plugin");
+            let dir = tempfile::tempdir().unwrap();
+            let program = dir.path().join("plugin");
             fs::write(&program, format!("#!/bin/sh\nexit {exit_code}\n")).unwrap();
             fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
             let spec = ProviderSpec { executable: Some("plugin".to_owned()), timeout_seconds: 30, ..ProviderSpec::default() };
-            let plugin = Arc::new(Plugin::new(&spec, Settings::new(), folder.path()).unwrap());
+            let plugin = Arc::new(Plugin::new(&spec, Settings::new(), dir.path()).unwrap());
             let mut calls = Calls::new(Arc::default());
             calls.start("provider", plugin, Operation::AddMachine, Request::default());
             while !calls.is_due("", Operation::AddMachine) {

@@ -1,5 +1,5 @@
-//! Makes an agent of ClusterLabs' `fence-agents` a plug-in that offers `power-off` and `power-on`. An agent reads lines `name=value`, and answers
-//! with its exit code (`fence_action` in their `fencing.py`).
+//! Makes an agent of ClusterLabs' `fence-agents` a plug-in that offers `power-off` and `power-on`. An agent reads lines
+//! `name=value`, and answers with its exit code (`fence_action` in their `fencing.py`).
 
 use std::{
     collections::BTreeMap,
@@ -16,13 +16,13 @@ use super::{
 use crate::objects::Settings;
 
 /// Where distributions install the agents.
-const SYSTEM_FOLDER: &str = "/usr/sbin";
+const SYSTEM_DIR: &str = "/usr/sbin";
 /// The exit codes of the action `status`.
 const IS_ON: i32 = 0;
 const IS_OFF: i32 = 2;
 
-pub fn find(name: &str, folder: &Path) -> PathBuf {
-    Some(folder.join(name)).filter(|own| own.exists()).unwrap_or_else(|| Path::new(SYSTEM_FOLDER).join(name))
+pub fn find(name: &str, dir: &Path) -> PathBuf {
+    Some(dir.join(name)).filter(|own| own.exists()).unwrap_or_else(|| Path::new(SYSTEM_DIR).join(name))
 }
 
 pub async fn call(program: &Path, nodes: &BTreeMap<String, Settings>, operation: Operation, request: &Request) -> Result<Answer> {

@@ -14,13 +14,13 @@ use tonic_prost::ProstCodec;
 use tower::ServiceExt;
 use trireme_x509::{Roots, private_key, tls};
 
-use super::messages::{Answer, MAX_ANSWER_BYTES, Operation, Request, Throttled};
+use super::messages::{Answer, MAX_RESPONSE_BYTES, Operation, Request, Throttled};
 use crate::objects::Settings;
 
 /// Connects at the first call, and again after the plug-in has restarted.
-pub fn channel(address: &str, secrets: &Settings, folder: &Path) -> Result<Channel> {
+pub fn channel(address: &str, secrets: &Settings, dir: &Path) -> Result<Channel> {
     let address = match address.strip_prefix("unix:") {
-        Some(socket) => format!("unix:{}", folder.join(socket).display()),
+        Some(socket) => format!("unix:{}", dir.join(socket).display()),
         None => address.to_owned(),
     };
     let Some(server) = address.strip_prefix("https:") else {
@@ -50,7 +50,7 @@ fn tls_config(secrets: &Settings) -> Result<ClientConfig> {
 pub async fn call(channel: &Channel, operation: Operation, mut request: Request) -> Result<Answer> {
     // It proves who the master is, and is not meant for the plug-in.
     request.secrets.remove("tls.key");
-    let mut client = Grpc::new(channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES);
+    let mut client = Grpc::new(channel.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES);
     client.ready().await?;
     let path = PathAndQuery::from_static(operation.grpc_path());
     let answered = client.unary(tonic::Request::new(request), path, ProstCodec::<Request, Answer>::default()).await;

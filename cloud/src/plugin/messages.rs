@@ -6,7 +6,7 @@ use trireme_controlloop::meta::name;
 include!(concat!(env!("OUT_DIR"), "/trireme.provider.v1.rs"));
 
 /// Enough for 50,000 machines.
-pub const MAX_ANSWER_BYTES: usize = 16 << 20;
+pub const MAX_RESPONSE_BYTES: usize = 16 << 20;
 /// The values of `power`.
 pub const ON: &str = "on";
 pub const OFF: &str = "off";

@@ -1,4 +1,4 @@
-//! Calls a plug-in, whichever form it has, and checks its answers.
+//! Calls a plug-in, whichever form it has, and checks its responses.
 //!
 //! - **Invariant**: every call has a time limit, and no error contains a secret.
 
@@ -46,13 +46,13 @@ pub struct Plugin {
 }
 
 impl Plugin {
-    /// Starts nothing and connects to nothing yet. Names of files are relative to `folder`.
-    pub fn new(spec: &ProviderSpec, secrets: Settings, folder: &Path) -> anyhow::Result<Self> {
+    /// Starts nothing and connects to nothing yet. Names of files are relative to `dir`.
+    pub fn new(spec: &ProviderSpec, secrets: Settings, dir: &Path) -> anyhow::Result<Self> {
         let form = match (&spec.executable, &spec.grpc, &spec.fence_agent) {
-            (Some(file), None, None) => Form::Executable(folder.join(file)),
-            (None, Some(address), None) => Form::Grpc(grpc::channel(address, &secrets, folder)?),
+            (Some(file), None, None) => Form::Executable(dir.join(file)),
+            (None, Some(address), None) => Form::Grpc(grpc::channel(address, &secrets, dir)?),
             (None, None, Some(agent)) => {
-                Form::FenceAgent { program: fence_agent::find(&agent.name, folder), nodes: agent.nodes.clone() }
+                Form::FenceAgent { program: fence_agent::find(&agent.name, dir), nodes: agent.nodes.clone() }
             }
             _ => anyhow::bail!("a provider needs exactly one of executable, grpc and fenceAgent"),
         };
@@ -76,7 +76,7 @@ impl Plugin {
         };
         let too_slow = |_| Err(anyhow::anyhow!("no response within {} s", self.time_limit.as_secs()));
         let answered = timeout(self.time_limit, calling).await.unwrap_or_else(too_slow);
-        let checked = answered.and_then(|answer| validation::check(&answer).map(|()| answer));
+        let checked = answered.and_then(|response| validation::check(&response).map(|()| response));
         checked.map_err(|error| PluginError {
             operation,
             cause: without_secrets(&format!("{error:#}"), &request),
@@ -86,13 +86,13 @@ impl Plugin {
 
     /// Operations that this version does not know are left out.
     pub async fn describe(&self) -> Result<BTreeSet<Operation>, PluginError> {
-        let answer = self.call(Operation::Describe, Request::default()).await?;
-        Ok(answer.operations.iter().filter_map(|name| Operation::named(name)).collect())
+        let response = self.call(Operation::Describe, Request::default()).await?;
+        Ok(response.operations.iter().filter_map(|name| Operation::named(name)).collect())
     }
 
     pub async fn list_machines(&self) -> Result<BTreeMap<String, Machine>, PluginError> {
-        let answer = self.call(Operation::ListMachines, Request::default()).await?;
-        Ok(answer.machines.into_iter().map(|machine| (machine.name.clone(), machine)).collect())
+        let response = self.call(Operation::ListMachines, Request::default()).await?;
+        Ok(response.machines.into_iter().map(|machine| (machine.name.clone(), machine)).collect())
     }
 
     /// Returns whether the machine is off now.
@@ -129,21 +129,21 @@ mod tests {
     use super::*;
     use crate::objects::FenceAgent;
 
-    fn plugin(folder: &Path, script: &str, spec: ProviderSpec) -> Plugin {
-        let path = folder.join("fence_test");
+    fn plugin(dir: &Path, script: &str, spec: ProviderSpec) -> Plugin {
+        let path = dir.join("fence_test");
         std::fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o700)).unwrap();
         let secrets = Settings::from([("password".to_owned(), "s3\"kret\n".to_owned())]);
-        Plugin::new(&ProviderSpec { timeout_seconds: 2, ..spec }, secrets, folder).unwrap()
+        Plugin::new(&ProviderSpec { timeout_seconds: 2, ..spec }, secrets, dir).unwrap()
     }
 
-    fn executable(folder: &Path, script: &str) -> Plugin {
-        plugin(folder, script, ProviderSpec { executable: Some("fence_test".to_owned()), ..ProviderSpec::default() })
+    fn executable(dir: &Path, script: &str) -> Plugin {
+        plugin(dir, script, ProviderSpec { executable: Some("fence_test".to_owned()), ..ProviderSpec::default() })
     }
 
     #[tokio::test]
     async fn a_failure_has_one_line_without_secrets() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let cases = [
             ("cat >&2; exit 3", r#""password":"[hidden]\n""#),
             ("printf 'wrong password\\ns3\"kret' >&2; exit 1", "wrong password [hidden]"),
@@ -155,17 +155,17 @@ mod tests {
             (r#"echo '{"machines": [{"name": "a", "addresses": [{"type": "InternalIP", "address": "x"}]}]}'"#, "not an address"),
         ];
         for (script, expected) in cases {
-            let error = executable(folder.path(), script).list_machines().await.unwrap_err().to_string();
+            let error = executable(dir.path(), script).list_machines().await.unwrap_err().to_string();
             assert!(error.contains(expected) && !error.contains("kret") && !error.contains('\n'), "{script}: {error}");
         }
     }
 
     #[tokio::test]
     async fn a_plugin_that_hangs_is_killed_with_its_children() {
-        let folder = tempfile::tempdir().unwrap();
-        let pid_file = folder.path().join("pid");
+        let dir = tempfile::tempdir().unwrap();
+        let pid_file = dir.path().join("pid");
         let script = format!("sleep 600 & echo $! > {}; wait", pid_file.display());
-        assert_eq!(executable(folder.path(), &script).describe().await.unwrap_err().cause, "no response within 2 s");
+        assert_eq!(executable(dir.path(), &script).describe().await.unwrap_err().cause, "no response within 2 s");
         let status = format!("/proc/{}/status", std::fs::read_to_string(pid_file).unwrap().trim());
         while std::fs::read_to_string(&status).is_ok_and(|status| !status.contains("zombie")) {
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -174,7 +174,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_fence_agent_must_also_report_that_the_power_is_off() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let power_off = async |off_code: u8, status_code: u8, plug: &str| {
             let script = format!(
                 "options=$(cat); echo \"$options\" | grep -qx plug=7 || exit 9; \
@@ -182,7 +182,7 @@ mod tests {
             );
             let nodes = BTreeMap::from([("a".to_owned(), Settings::from([("plug".to_owned(), plug.to_owned())]))]);
             let fence_agent = Some(FenceAgent { name: "fence_test".to_owned(), nodes });
-            plugin(folder.path(), &script, ProviderSpec { fence_agent, ..ProviderSpec::default() })
+            plugin(dir.path(), &script, ProviderSpec { fence_agent, ..ProviderSpec::default() })
                 .power_off(Request::about("a"))
                 .await
         };

@@ -15,7 +15,7 @@ use tokio::{
     process::Command,
 };
 
-use super::messages::{Answer, MAX_ANSWER_BYTES, Operation, Request, Throttled};
+use super::messages::{Answer, MAX_RESPONSE_BYTES, Operation, Request, Throttled};
 
 /// From `sysexits.h`.
 const EX_TEMPFAIL: i32 = 75;
@@ -81,7 +81,7 @@ fn tokio_command(program: &Path) -> Command {
 
 async fn read(pipe: Option<impl AsyncRead + Unpin>) -> Result<Vec<u8>> {
     let mut content = Vec::new();
-    pipe.context("the program has no output")?.take(MAX_ANSWER_BYTES as u64 + 1).read_to_end(&mut content).await?;
-    ensure!(content.len() <= MAX_ANSWER_BYTES, "it has printed more than {} MiB", MAX_ANSWER_BYTES >> 20);
+    pipe.context("the program has no output")?.take(MAX_RESPONSE_BYTES as u64 + 1).read_to_end(&mut content).await?;
+    ensure!(content.len() <= MAX_RESPONSE_BYTES, "it has printed more than {} MiB", MAX_RESPONSE_BYTES >> 20);
     Ok(content)
 }

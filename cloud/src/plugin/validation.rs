@@ -1,4 +1,4 @@
-//! Refuses an answer as a whole if any part of it could not be written into a Node or a Service.
+//! Refuses a response as a whole if any part of it could not be written into a Node or a Service.
 
 use std::{collections::HashSet, net::IpAddr};
 
@@ -7,15 +7,15 @@ use trireme_primitives::names::{is_dns1123_subdomain, is_label_value};
 
 use super::messages::{Answer, Machine, OFF, ON};
 
-pub fn check(answer: &Answer) -> Result<()> {
-    check_power(&answer.power)?;
+pub fn check(response: &Answer) -> Result<()> {
+    check_power(&response.power)?;
     let mut names = HashSet::new();
-    for machine in &answer.machines {
+    for machine in &response.machines {
         ensure!(is_name(&machine.name), "{:?} is not the name of a node", machine.name);
         ensure!(names.insert(&machine.name), "two machines are called {}", machine.name);
         check_machine(machine).with_context(|| format!("the machine {}", machine.name))?;
     }
-    for ingress in &answer.ingress {
+    for ingress in &response.ingress {
         ensure!(!ingress.ip.is_empty() || !ingress.hostname.is_empty(), "an ingress has neither ip nor hostname");
         ensure!(ingress.ip.is_empty() || is_ip(&ingress.ip), "{:?} is not an IP address", ingress.ip);
         ensure!(ingress.hostname.is_empty() || is_name(&ingress.hostname), "{:?} is not a host name", ingress.hostname);

@@ -1,4 +1,4 @@
-//! What can go wrong with one member: corrupt data, a full disk or store, heartbeats without an answer.
+//! What can go wrong with one member: corrupt data, a full disk or store, heartbeats without a response.
 
 pub mod corruption;
 pub mod disk_space;

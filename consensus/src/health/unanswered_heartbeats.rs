@@ -20,7 +20,7 @@ const WARN_AFTER_HEARTBEATS: u32 = 1 << 6;
 /// How long consensus may take to report its state.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Counts the heartbeats since the last answer. A leader soon stops waiting for the answer to each of them.
+/// Counts the heartbeats since the last response. A leader soon stops waiting for the response to each of them.
 #[derive(Default)]
 struct UnansweredHeartbeats {
     count: AtomicU32,
@@ -64,7 +64,7 @@ impl HeartbeatWatchdog {
         Arc::new(Self { heartbeats: UnansweredHeartbeats::default(), raft, writer, applied, shutdown })
     }
 
-    /// Records that a heartbeat has arrived. Call [`Self::record_answer`] when it is answered.
+    /// Records that a heartbeat has arrived. Call [`Self::record_response`] when it is answered.
     pub fn record_heartbeat(self: &Arc<Self>) {
         if self.heartbeats.add() {
             tokio::spawn(self.clone().log_unanswered_heartbeats());
@@ -72,7 +72,7 @@ impl HeartbeatWatchdog {
     }
 
     /// Records that a heartbeat, or entries, were answered.
-    pub fn record_answer(&self) {
+    pub fn record_response(&self) {
         self.heartbeats.reset();
     }
 
@@ -81,14 +81,14 @@ impl HeartbeatWatchdog {
             tracing::debug!(?state, "state of consensus");
             (state.snapshot_meta.last_log_id.map(|id| id.index), state.log_ids.last().map(|id| id.index))
         }));
-        let answer = tokio::time::timeout(STATUS_TIMEOUT, &mut status).await;
+        let response = tokio::time::timeout(STATUS_TIMEOUT, &mut status).await;
         if self.heartbeats.count.load(Ordering::Relaxed) == 0 {
             return;
         }
         self.heartbeats.warned.store(true, Ordering::Relaxed);
         let is_writing = self.writer.is_writing();
         let is_out_of_space = self.writer.is_out_of_space();
-        match answer {
+        match response {
             Ok(Ok((snapshot, last))) => {
                 let applied = self.applied.borrow().last_index();
                 let is_installing = snapshot > applied;
@@ -104,7 +104,7 @@ impl HeartbeatWatchdog {
             Ok(Err(fatal)) => tracing::warn!(%fatal, "this member is not responding to its leader: consensus has stopped"),
             Err(_) => {
                 tracing::warn!(is_writing, is_out_of_space, "this member is not responding to its leader: consensus is blocked");
-                // openraft logs an error when the caller does not wait for its answer.
+                // openraft logs an error when the caller does not wait for its response.
                 self.shutdown.run_until_cancelled(status).await;
             }
         }

@@ -16,7 +16,7 @@ use crate::{
         wire,
         wire::proto::{AdministerRequest, AdministerResponse, administer_request::Action},
     },
-    transport::Lane,
+    transport::TrafficClass,
 };
 
 /// The pause before the leader is asked again.
@@ -38,7 +38,7 @@ impl GroupAdmin {
         let mut may_be_done = false;
         loop {
             let error = match self.request_once(action.clone()).await {
-                // An earlier attempt made the change, and its answer was lost.
+                // An earlier attempt made the change, and its response was lost.
                 Err(ConsensusError::Refused(refusal)) if may_be_done && is_already_done(&action, &refusal) => return Ok(()),
                 Err(error @ (ConsensusError::NoLeader(_) | ConsensusError::Unreachable(_))) => error,
                 result => return result,
@@ -57,9 +57,9 @@ impl GroupAdmin {
         if leader.id == self.context.id {
             return self.execute(action).await;
         }
-        let mut client = self.context.channels.client(leader.addressee(), Lane::Control);
+        let mut client = self.context.channels.client(leader.addressee(), TrafficClass::Control);
         let response = client.administer(AdministerRequest { action: Some(action) }).await;
-        parse_answer(response.map_err(|status| ConsensusError::Unreachable(status.to_string()))?.into_inner())
+        parse_response(response.map_err(|status| ConsensusError::Unreachable(status.to_string()))?.into_inner())
     }
 
     /// Makes a change on this member, which must lead.
@@ -88,12 +88,12 @@ impl GroupAdmin {
     }
 }
 
-/// The leader's answer.
-pub fn parse_answer(answer: AdministerResponse) -> Result<(), ConsensusError> {
-    if let Ok(refusal) = codec::decode::<Refusal>(&answer.refusal) {
+/// The leader's response.
+pub fn parse_response(response: AdministerResponse) -> Result<(), ConsensusError> {
+    if let Ok(refusal) = codec::decode::<Refusal>(&response.refusal) {
         return Err(refusal.into());
     }
-    match (answer.refused, answer.not_leader) {
+    match (response.refused, response.not_leader) {
         (reason, _) if reason.is_empty() => Ok(()),
         (reason, true) => Err(ConsensusError::NoLeader(reason)),
         (reason, false) => Err(ConsensusError::RefusedByLeader(reason)),

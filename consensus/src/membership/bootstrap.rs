@@ -1,14 +1,14 @@
 //! Forms a new group from the members of the initial list.
 //!
 //! Before a member of the list takes part in anything, it must hear from all the others, and records the ids of their data
-//! folders. **Invariant**: a bootstrap member that counts the vote or the entries of another one has the id of that one's folder
-//! on disk. So a member that comes back with another folder is recognised by each of the others, and because it must hear from
-//! all of them, it cannot miss the one that knows.
+//! directories. **Invariant**: a bootstrap member that counts the vote or the entries of another one has the id of that one's
+//! directory on disk. So a member that comes back with another directory is recognised by each of the others, and because it must
+//! hear from all of them, it cannot miss the one that knows.
 //!
 //! The only member of its list has nobody to ask, although its group may have grown since. It listens for calls of that group
 //! first, and ends if one comes later while it is still alone ([`crate::membership::lifecycle`]).
 //!
-//! A member that joins later takes part once the group has recorded its folder ([`crate::membership::joining`]).
+//! A member that joins later takes part once the group has recorded its directory ([`crate::membership::joining`]).
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -21,14 +21,14 @@ use crate::{
     error::ConsensusError,
     health::corruption::hashes::StateHashes,
     member::Member,
-    membership::folder::{FolderContent, FolderRecord},
+    membership::dir::{DirContent, DirRecord},
     raft::Raft,
     status::{MemberStatus, fetch_status},
     transport::Addressee,
 };
 
 /// How long one member may take to answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The pause before members are asked again that did not answer.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// How often this member logs which others are missing.
@@ -43,8 +43,8 @@ enum ClusterState {
 
 /// A member of the initial list that has not formed the group yet.
 pub struct Bootstrap {
-    pub folder: Arc<FolderRecord>,
-    pub content: FolderContent,
+    pub dir: Arc<DirRecord>,
+    pub content: DirContent,
     pub hashes: StateHashes,
     /// The initial list, including this member.
     pub members: BTreeMap<MemberId, Member>,
@@ -56,35 +56,35 @@ impl Bootstrap {
     /// Waits for all members of the initial list, starts consensus, and forms the group if it does not run yet.
     ///
     /// # Errors
-    /// As [`FolderRecord::record_peer_folder`]; [`ConsensusError::OtherInitialState`] when another member starts with other data.
+    /// As [`DirRecord::record_peer_dir`]; [`ConsensusError::OtherInitialState`] when another member starts with other data.
     pub async fn run(self) -> Result<(), ConsensusError> {
         let mut cluster = ClusterState::New;
         // A member that stopped after its admission has met the others already.
-        if !self.folder.is_admitted() {
+        if !self.dir.is_admitted() {
             self.check_no_group_calls().await?;
             cluster = self.wait_for_all_members().await?;
         }
         let raft = &self.hashes.context.raft;
         raft.run();
-        // A restored folder holds the membership already.
-        if self.content == FolderContent::Empty && cluster == ClusterState::New {
+        // A restored directory holds the membership already.
+        if self.content == DirContent::Empty && cluster == ClusterState::New {
             initialize(raft, self.members).await?;
         }
         Ok(())
     }
 
-    /// Fails if this member is about to form a group alone, and a running group knows it by another folder.
+    /// Fails if this member is about to form a group alone, and a running group knows it by another directory.
     async fn check_no_group_calls(&self) -> Result<(), ConsensusError> {
-        if self.members.len() > 1 || self.content != FolderContent::Empty {
+        if self.members.len() > 1 || self.content != DirContent::Empty {
             return Ok(());
         }
-        match tokio::time::timeout(self.delay, self.folder.other_folder_expected.notified()).await {
+        match tokio::time::timeout(self.delay, self.dir.other_dir_expected.notified()).await {
             Ok(()) => Err(ConsensusError::LostData(self.hashes.context.id)),
             Err(_) => Ok(()),
         }
     }
 
-    /// Waits until every other member of the initial list has answered, and records their folders.
+    /// Waits until every other member of the initial list has answered, and records their directories.
     async fn wait_for_all_members(&self) -> Result<ClusterState, ConsensusError> {
         let context = &self.hashes.context;
         let mut missing: BTreeMap<MemberId, Member> = self.members.clone();
@@ -94,11 +94,11 @@ impl Bootstrap {
         while !missing.is_empty() {
             let fetching = missing.iter().map(|(id, member)| async move {
                 let fetching = fetch_status(&context.channels, Addressee::new(*id, member));
-                let status = tokio::time::timeout(ANSWER_TIMEOUT, fetching).await.ok()?.ok()?;
+                let status = tokio::time::timeout(RESPONSE_TIMEOUT, fetching).await.ok()?.ok()?;
                 Some((*id, status))
             });
             for (id, status) in futures::future::join_all(fetching).await.into_iter().flatten() {
-                self.folder.record_peer_folder(context.id, id, &status)?;
+                self.dir.record_peer_dir(context.id, id, &status)?;
                 if !self.has_same_initial_state(&status, &missing).await? {
                     continue;
                 }
@@ -117,7 +117,7 @@ impl Bootstrap {
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }
-        self.folder.admit()?;
+        self.dir.admit()?;
         Ok(cluster)
     }
 
@@ -131,7 +131,7 @@ impl Bootstrap {
         let Some(member) = members.get(&status.member_id) else { return Ok(true) };
         let own = self.hashes.own(&[])?;
         let fetching = self.hashes.fetch(Addressee::new(status.member_id, member), &[]);
-        let Ok(Ok(theirs)) = tokio::time::timeout(ANSWER_TIMEOUT, fetching).await else { return Ok(false) };
+        let Ok(Ok(theirs)) = tokio::time::timeout(RESPONSE_TIMEOUT, fetching).await else { return Ok(false) };
         let is_initial = |applied: Option<u64>| applied.unwrap_or(0) == 0;
         if is_initial(own.applied) && is_initial(theirs.applied) && own.newest != theirs.newest {
             let own = own.newest.0.0;

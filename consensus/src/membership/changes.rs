@@ -101,11 +101,11 @@ impl MembershipChanges {
         self.change(lock, change, false).await
     }
 
-    /// Records the data folder, the name and the zone of a member that registers.
+    /// Records the data directory, the name and the zone of a member that registers.
     ///
     /// # Errors
     /// - [`Refusal::NotMember`]: the group, as a quorum confirms, has no such member.
-    /// - [`Refusal::OtherFolder`]: the member registered with another folder before.
+    /// - [`Refusal::OtherDir`]: the member registered with another directory before.
     /// - [`Refusal::TooOld`]: the group uses commands that the member does not know.
     pub async fn register(&self, request: JoinRequest) -> Result<(), ConsensusError> {
         self.group.check_leading()?;
@@ -124,7 +124,7 @@ impl MembershipChanges {
         let id = MemberId(request.node_id);
         let known = |stored: &StoredMembership| stored.membership().get_node(&id).cloned();
         let Some(member) = known(&self.context.stored_membership()) else {
-            // This answer ends a member permanently, so it must come from the current leader, not from a deposed one.
+            // This response ends a member permanently, so it must come from the current leader, not from a deposed one.
             let committed = self.read_index.get().await.map_err(ConsensusError::NoLeader)?;
             let stored = self.context.stored_membership();
             let newest = stored.log_id().as_ref().map_or(0, |log_id| log_id.index);
@@ -134,7 +134,7 @@ impl MembershipChanges {
             return Err(Refusal::NotMember(id).into());
         };
         let reported = Member {
-            folder: Some(request.folder_id),
+            dir: Some(request.dir_id),
             command_version: request.command_version,
             ..Member::new(&request.name, &request.zone, "")
         };
@@ -155,9 +155,10 @@ impl MembershipChanges {
             fail_point!("membership/change/before");
             let changed = raft.change_membership(change, retain).await;
             fail_point!("membership/change/after");
-            if let Ok(answer) = &changed {
+            if let Ok(response) = &changed {
                 // openraft answers before it publishes the new members. The next change and the caller must not see the old ones.
-                let is_published = |metrics: &RaftMetrics<TypeConfig>| *metrics.membership_config.log_id() >= Some(answer.log_id);
+                let is_published =
+                    |metrics: &RaftMetrics<TypeConfig>| *metrics.membership_config.log_id() >= Some(response.log_id);
                 let _has_stopped = raft.wait(None).metrics(is_published, "the new members").await;
             }
             drop(lock);

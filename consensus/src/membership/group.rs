@@ -49,13 +49,13 @@ impl GroupObserver {
             let keeps_up = timeout(PROBE_TIMEOUT, self.wait_caught_up(*id)).await.is_ok();
             Some((*id, status, keeps_up))
         });
-        let answers = futures::future::join_all(probes).await;
+        let responses = futures::future::join_all(probes).await;
         // During a change: the voters after it.
         let voters = membership.get_joint_config().last().cloned().unwrap_or_default();
         let mut group = Group { voters, learners: membership.non_write_voter_ids().collect(), ..Group::default() };
         group.alive.insert(self.context.id);
         group.current.insert(self.context.id);
-        for (id, status, keeps_up) in answers.into_iter().flatten() {
+        for (id, status, keeps_up) in responses.into_iter().flatten() {
             group.alive.insert(id);
             if keeps_up {
                 group.current.insert(id);

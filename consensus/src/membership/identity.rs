@@ -1,5 +1,5 @@
-//! The cluster and the member that a data folder belongs to: written at the first start, compared at every later one. No other
-//! folder gets the same member id: a member that lost its data comes back under a new one, as a learner.
+//! The cluster and the member that a data directory belongs to: written at the first start, compared at every later one. No other
+//! directory gets the same member id: a member that lost its data comes back under a new one, as a learner.
 
 use bytes::Bytes;
 use trireme_primitives::member::MemberId;
@@ -70,7 +70,7 @@ pub fn check_complete(log: &LogStore, state_machine: &StateMachine) -> Result<()
         return Err(ConsensusError::IncompleteData("the data directory holds a state, but its log is gone"));
     }
     if log.purged() > applied {
-        return Err(ConsensusError::IncompleteData("the state in the data folder ends before its log starts"));
+        return Err(ConsensusError::IncompleteData("the state in the data directory ends before its log starts"));
     }
     Ok(())
 }
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_belongs_to_the_first_member_that_claims_it() {
+    fn a_directory_belongs_to_the_first_member_that_claims_it() {
         let engine = Arc::new(MemoryEngine::new());
         let log = RaftLog::open(engine.clone()).unwrap();
         claim(&log, "one", MemberId(7)).unwrap();

@@ -96,12 +96,12 @@ impl MemberLifecycle {
         }
     }
 
-    /// Returns when this member is alone in its group, and another group knows it by another folder. It has then lost its data,
-    /// and has formed a second cluster while the first did not run.
+    /// Returns when this member is alone in its group, and another group knows it by another directory. It has then lost its
+    /// data, and has formed a second cluster while the first did not run.
     async fn wait_for_forgotten_group(&self) -> RemovalReason {
-        let Registration { context, folder, .. } = &self.registration;
+        let Registration { context, dir, .. } = &self.registration;
         loop {
-            folder.other_folder_expected.notified().await;
+            dir.other_dir_expected.notified().await;
             if context.stored_membership().membership().nodes().count() == 1 {
                 return RemovalReason::RolledBack(context.id);
             }

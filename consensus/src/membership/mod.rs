@@ -1,9 +1,9 @@
-//! Who belongs to the group: how it is formed, how members join, change and leave, and what each data folder records about it.
+//! Who belongs to the group: how it is formed, how members join, change and leave, and what each data directory records about it.
 
 pub mod admin;
 pub mod bootstrap;
 pub mod changes;
-pub mod folder;
+pub mod dir;
 pub mod group;
 pub mod identity;
 pub mod joining;

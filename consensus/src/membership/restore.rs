@@ -19,7 +19,7 @@ use trireme_storage::{
 use crate::{
     error::ConsensusError,
     member::Member,
-    membership::{folder::describe, identity},
+    membership::{dir::describe, identity},
     raft::{
         records::{self, AppliedState, RecordError},
         types::{Membership, StoredMembership, log_id},
@@ -78,7 +78,7 @@ pub fn restore(member: Restore<'_>, stream: &mut dyn Read) -> Result<Restored, R
     Ok(restored)
 }
 
-/// Whether the folder was restored from a snapshot. Blocks.
+/// Whether the directory was restored from a snapshot. Blocks.
 ///
 /// # Errors
 /// When it was restored for another group than `members`, and the group has not started yet.

@@ -22,7 +22,7 @@ use crate::{
 /// How often the disks are measured.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long another member may take to answer how much space it has.
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// An incomplete snapshot is dropped after this time without a new chunk.
 const SNAPSHOT_STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// While the disk is full, the log is purged once in this many checks.
@@ -84,17 +84,17 @@ impl DiskSpaceMonitor {
         let (voters, others) = self.context.voters_and_others();
         let asked = others.iter().filter(|(id, _)| voters.contains(*id)).map(|(id, member)| async move {
             let fetching = fetch_status(&self.context.channels, Addressee::new(*id, member));
-            let answered = tokio::time::timeout(ANSWER_TIMEOUT, fetching).await;
+            let answered = tokio::time::timeout(RESPONSE_TIMEOUT, fetching).await;
             (*id, answered.ok().and_then(Result::ok).map(|status| status.space))
         });
-        let answers: Vec<(MemberId, Option<Space>)> = join_all(asked).await;
-        let spaces: Vec<Option<Space>> = answers.iter().map(|(_, space)| *space).collect();
+        let responses: Vec<(MemberId, Option<Space>)> = join_all(asked).await;
+        let spaces: Vec<Option<Space>> = responses.iter().map(|(_, space)| *space).collect();
         let policy = WritePolicy::choose(self.disks.space(), &spaces);
         self.disks.set_policy(policy);
         if policy != WritePolicy::HandOver {
             return;
         }
-        for (successor, _) in answers.iter().filter(|(_, space)| *space == Some(Space::Enough)) {
+        for (successor, _) in responses.iter().filter(|(_, space)| *space == Some(Space::Enough)) {
             match self.transfer.transfer_to(*successor).await {
                 Ok(()) => return,
                 Err(error) => tracing::warn!(%error, peer = %successor, "disk full, but failed to transfer leadership"),

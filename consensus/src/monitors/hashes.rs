@@ -19,7 +19,7 @@ use crate::{
         hashes::StateHashes,
         vote::{HashComparison, compare_hashes},
     },
-    membership::folder::FolderRecord,
+    membership::dir::DirRecord,
 };
 
 /// How long this member may take to apply what others have applied.
@@ -32,7 +32,7 @@ const CATCH_UP_POLL: Duration = Duration::from_millis(50);
 pub struct HashMonitor {
     pub hashes: StateHashes,
     pub isolation: Isolation,
-    pub folder: Arc<FolderRecord>,
+    pub dir: Arc<DirRecord>,
     pub check_interval: Duration,
     /// Counts equal hashes.
     pub compared: Counter,
@@ -48,7 +48,7 @@ impl HashMonitor {
                 () = shutdown.cancelled() => return,
                 _ = ticks.tick() => {}
             }
-            if self.hashes.corruption.divergence().is_some() || !self.folder.is_admitted() {
+            if self.hashes.corruption.divergence().is_some() || !self.dir.is_admitted() {
                 continue;
             }
             tokio::select! {

@@ -10,7 +10,7 @@ use crate::{context::MemberContext, health::size_limit::SizeLimit, status::fetch
 
 /// Limits change only when a member starts, joins or leaves.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub struct SizeLimitMonitor {
     pub context: MemberContext,
@@ -54,7 +54,7 @@ impl SizeLimitMonitor {
         self.size_limit.retain_members(|id| others.contains_key(id));
         let requests = others.iter().map(|(id, member)| async move {
             if let Ok(Ok(status)) =
-                timeout(ANSWER_TIMEOUT, fetch_status(&self.context.channels, Addressee::new(*id, member))).await
+                timeout(RESPONSE_TIMEOUT, fetch_status(&self.context.channels, Addressee::new(*id, member))).await
             {
                 self.size_limit.set_limit_of(*id, status.own_size_limit_bytes);
             }

@@ -61,12 +61,12 @@ struct FirstLayoutMember {
     name: String,
     zone: String,
     address: String,
-    folder: Option<u64>,
+    dir: Option<u64>,
 }
 
 impl From<FirstLayoutMember> for Member {
     fn from(member: FirstLayoutMember) -> Self {
-        Self { folder: member.folder, ..Self::new(member.name, member.zone, member.address) }
+        Self { dir: member.dir, ..Self::new(member.name, member.zone, member.address) }
     }
 }
 
@@ -227,7 +227,7 @@ mod tests {
     use super::*;
 
     fn membership() -> Membership {
-        let member = |name: &str| Member { folder: Some(7), ..Member::new(name, "zone-a", format!("{name}:2380")) };
+        let member = |name: &str| Member { dir: Some(7), ..Member::new(name, "zone-a", format!("{name}:2380")) };
         let nodes = BTreeMap::from([(MemberId(1), member("a")), (MemberId(2), member("b")), (MemberId(3), member("c"))]);
         Membership::new(vec![BTreeSet::from([MemberId(1), MemberId(2)]), BTreeSet::from([MemberId(1)])], nodes).unwrap()
     }

@@ -27,7 +27,7 @@ use crate::raft::{
     applied::Applied,
     records::{self, AppliedState},
     snapshot::{self, ReceivedSnapshot, SnapshotData},
-    types::{Answers, LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig, term_of},
+    types::{LogId, Payload, Responses, SnapshotMeta, StoredMembership, TypeConfig, term_of},
 };
 
 /// One engine batch holds about this many commands, or bytes of commands, at most.
@@ -111,7 +111,7 @@ impl StateMachineAdapter {
             state_machine.metrics().time_apply(|| state_machine.apply(&entries))
         });
         let mut results = applying.await?.into_iter();
-        // A proposer that gets its answer must find its write applied.
+        // A proposer that gets its response must find its write applied.
         self.applied.send_replace(Applied::new(self.state.last.as_ref()));
         fail_point!("apply/answer/before");
         for (has_commands, responder) in batch.waiting {
@@ -122,7 +122,7 @@ impl StateMachineAdapter {
                 HasCommands::No => Vec::new(),
             };
             if let Some(responder) = responder {
-                responder.send(Answers { results });
+                responder.send(Responses { results });
             }
         }
         Ok(())

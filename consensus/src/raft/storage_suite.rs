@@ -40,11 +40,11 @@ struct OnDisk;
 
 impl StoreBuilder<TypeConfig, LogStore, StateMachineAdapter, TempDir> for OnDisk {
     async fn build(&self) -> Result<(TempDir, LogStore, StateMachineAdapter), StorageError<TypeConfig>> {
-        let folder = tempfile::tempdir().unwrap();
-        let log = SegmentEngine::open(folder.path().join("log")).unwrap();
-        let state = RocksEngine::open(folder.path().join("state"), RocksOptions::for_state()).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let log = SegmentEngine::open(dir.path().join("log")).unwrap();
+        let state = RocksEngine::open(dir.path().join("state"), RocksOptions::for_state()).unwrap();
         let (log, state_machine) = open(Arc::new(log), Arc::new(state));
-        Ok((folder, log, state_machine))
+        Ok((dir, log, state_machine))
     }
 }
 

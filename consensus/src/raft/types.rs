@@ -22,9 +22,9 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// The state machine's answers to the commands of one entry, in the same order.
+/// The state machine's responses to the commands of one entry, in the same order.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Answers {
+pub struct Responses {
     pub results: Vec<CommandResult>,
 }
 
@@ -32,7 +32,7 @@ openraft::declare_raft_types!(
     /// openraft as Trireme uses it: standard leader ids (one leader a term), tokio.
     pub TypeConfig:
         D = Proposal,
-        R = Answers,
+        R = Responses,
         NodeId = MemberId,
         Node = Member,
         Term = u64,

@@ -173,14 +173,14 @@ pub fn parse_transfer_request(request: proto::TransferLeaderRequest) -> Result<T
 
 /// A member as a message.
 pub fn member_info(id: MemberId, member: &Member, voter: bool, matched: Option<u64>) -> proto::MemberInfo {
-    let Member { name, zone, address, folder, command_version } = member.clone();
-    proto::MemberInfo { node_id: id.0, name, zone, address, voter, matched, folder_id: folder, command_version }
+    let Member { name, zone, address, dir, command_version } = member.clone();
+    proto::MemberInfo { node_id: id.0, name, zone, address, voter, matched, dir_id: dir, command_version }
 }
 
 /// The member in a message.
 pub fn parse_member(info: proto::MemberInfo) -> (MemberId, Member) {
-    let proto::MemberInfo { node_id, name, zone, address, folder_id, command_version, .. } = info;
-    (MemberId(node_id), Member { name, zone, address, folder: folder_id, command_version })
+    let proto::MemberInfo { node_id, name, zone, address, dir_id, command_version, .. } = info;
+    (MemberId(node_id), Member { name, zone, address, dir: dir_id, command_version })
 }
 
 #[cfg(test)]
@@ -249,8 +249,8 @@ mod tests {
         vote.leadership_transfer_from = Some(Vote::new_committed(1, MemberId(3)));
         assert!(vote_request(&vote).leadership_transfer, "released masters read only this");
         assert_eq!(parse_vote_request(vote_request(&vote)).unwrap(), vote);
-        let answer = VoteResponse::new(Vote::new(9, MemberId(2)), None, true);
-        assert_eq!(parse_vote_response(vote_response(&answer)).unwrap(), answer);
+        let response = VoteResponse::new(Vote::new(9, MemberId(2)), None, true);
+        assert_eq!(parse_vote_response(vote_response(&response)).unwrap(), response);
     }
 
     #[test]

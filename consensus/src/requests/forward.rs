@@ -28,11 +28,11 @@ use crate::{
     transport::{FORWARD_MESSAGE_BYTES, ReconnectBackoff, protocol::MessageStream},
 };
 
-/// How many forwarded proposals may wait for their answers.
+/// How many forwarded proposals may wait for their responses.
 const MAX_UNANSWERED: usize = 8192;
 /// How often the follower checks whether a silent leader is back, while a proposal waits for it.
 const SILENT_LEADER_POLL: Duration = Duration::from_millis(20);
-/// How long the answers in one message wait together until this member has applied their entries.
+/// How long the responses in one message wait together until this member has applied their entries.
 const SHARED_APPLY_WAIT: Duration = Duration::from_millis(100);
 
 /// Forwards proposals to the leader.
@@ -116,8 +116,8 @@ impl Forwarder {
             () = self.leader_changes(target) => return SessionEnd::LeaderChanged,
             opened = opening => opened,
         };
-        let answers = match opened {
-            Ok(answers) => answers,
+        let responses = match opened {
+            Ok(responses) => responses,
             Err(status) => {
                 // Nothing was sent, so the callers may try again.
                 while let Some(pending) = self.queue.try_next() {
@@ -127,7 +127,7 @@ impl Forwarder {
             }
         };
         let applied = self.applied.clone();
-        let mut stream = ForwardStream { outgoing, answers, unanswered: HashMap::new(), next_id: 0, applied };
+        let mut stream = ForwardStream { outgoing, responses, unanswered: HashMap::new(), next_id: 0, applied };
         loop {
             let is_silent = self.contact.is_silent(target.id);
             if self.target().as_ref() != Some(target) {
@@ -150,7 +150,7 @@ impl Forwarder {
                     self.held = Some(pending);
                 }
                 () = tokio::time::sleep(SILENT_LEADER_POLL), if self.held.is_some() => {}
-                received = stream.receive_answers() => if let Err(reason) = received {
+                received = stream.receive_responses() => if let Err(reason) = received {
                     return SessionEnd::Broken(reason);
                 },
                 changed = server.changed() => if changed.is_err() {
@@ -180,10 +180,10 @@ impl Forwarder {
     }
 }
 
-/// Proposals that were sent to one leader, and the callers that wait for its answers.
+/// Proposals that were sent to one leader, and the callers that wait for its responses.
 struct ForwardStream {
     outgoing: mpsc::UnboundedSender<ForwardRequest>,
-    answers: MessageStream<ForwardResponse>,
+    responses: MessageStream<ForwardResponse>,
     unanswered: HashMap<u64, oneshot::Sender<ProposalOutcome>>,
     next_id: u64,
     applied: watch::Receiver<Applied>,
@@ -212,23 +212,24 @@ impl ForwardStream {
         self.outgoing.send(ForwardRequest { proposals }).map_err(|_| "the stream was closed".to_owned())
     }
 
-    /// Receives one message of answers; cancel-safe.
+    /// Receives one message of responses; cancel-safe.
     ///
     /// # Errors
     /// Why there will be no more answers.
-    async fn receive_answers(&mut self) -> Result<(), String> {
-        let answers = self.answers.try_next().await.map_err(|status| status.to_string())?;
-        let answers = answers.ok_or_else(|| "the leader closed the stream".to_owned())?;
+    async fn receive_responses(&mut self) -> Result<(), String> {
+        let responses = self.responses.try_next().await.map_err(|status| status.to_string())?;
+        let responses = responses.ok_or_else(|| "the leader closed the stream".to_owned())?;
         fail_point!("forward/answer/after");
-        let outcomes = answers.outcomes.into_iter();
-        let answered = outcomes.filter_map(|answer| Some((self.unanswered.remove(&answer.id)?, parse_outcome(answer)))).collect();
+        let outcomes = responses.outcomes.into_iter();
+        let answered =
+            outcomes.filter_map(|response| Some((self.unanswered.remove(&response.id)?, parse_outcome(response)))).collect();
         tokio::spawn(answer_callers(answered, self.applied.clone()));
         Ok(())
     }
 
     /// Receives answers until no caller waits.
     async fn drain(mut self) {
-        while !self.unanswered.is_empty() && self.receive_answers().await.is_ok() {}
+        while !self.unanswered.is_empty() && self.receive_responses().await.is_ok() {}
     }
 }
 
@@ -266,8 +267,8 @@ async fn answer_callers(
     }
 }
 
-fn parse_outcome(answer: ForwardedOutcome) -> ProposalOutcome {
-    match answer.outcome {
+fn parse_outcome(response: ForwardedOutcome) -> ProposalOutcome {
+    match response.outcome {
         Some(forwarded_outcome::Outcome::Applied(applied)) => match codec::decode(&applied.result) {
             Ok(result) => ProposalOutcome::Applied { index: applied.index, result },
             Err(error) => ProposalOutcome::Unknown(format!("the leader's response cannot be decoded: {error}")),
@@ -279,7 +280,7 @@ fn parse_outcome(answer: ForwardedOutcome) -> ProposalOutcome {
     }
 }
 
-/// The answer to a forwarded proposal, as a message.
+/// The response to a forwarded proposal, as a message.
 pub fn outcome_message(id: u64, outcome: ProposalOutcome) -> ForwardedOutcome {
     let outcome = match outcome {
         ProposalOutcome::Applied { index, result } => match codec::encode(&result) {

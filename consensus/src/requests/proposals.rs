@@ -75,7 +75,7 @@ impl Proposals {
 
     async fn propose_until_accepted(&self, command: &Command) -> Result<CommandReply, StoreError> {
         let encoded = self.admission.encode(command)?;
-        // The answer to a keep-alive holds all that it changed, so a member that takes no entries can still return it.
+        // The response to a keep-alive holds all that it changed, so a member that takes no entries can still return it.
         let needs_entry = !matches!(command, Command::LeaseKeepAlive { .. });
         // Leases and compaction must not wait for a busy server.
         let wake = if matches!(command, Command::Transact(_)) { Wake::AfterGathering } else { Wake::Now };
@@ -96,7 +96,7 @@ impl Proposals {
             let reason = match outcome {
                 ProposalOutcome::Applied { result, .. } if !needs_entry => return result,
                 ProposalOutcome::Applied { index, result } => {
-                    // This member must have applied the write, too, before its client gets the answer.
+                    // This member must have applied the write, too, before its client gets the response.
                     wait_applied(&self.applied, index, Instant::now() + self.request_timeout).await.map_err(|error| {
                         StoreError::Unknown(format!("the write is committed, but not visible on this member yet: {error}"))
                     })?;
@@ -126,16 +126,16 @@ impl Proposals {
             Some(leader) if leader == self.context.id => &self.queues.own,
             Some(_) => &self.queues.leader,
         };
-        let (outcome, answer) = oneshot::channel();
+        let (outcome, response) = oneshot::channel();
         if queue.send(PendingProposal { command, order: ProposalOrder::Any, outcome }, wake).await.is_err() {
             return ProposalOutcome::Refused("this member is shutting down".to_owned());
         }
-        answer.await.unwrap_or_else(|_| ProposalOutcome::Unknown("this member shut down before it could respond".to_owned()))
+        response.await.unwrap_or_else(|_| ProposalOutcome::Unknown("this member shut down before it could respond".to_owned()))
     }
 
     /// Proposes a command that another member forwarded. It is never forwarded again.
     pub async fn propose_forwarded(&self, command: Bytes) -> ProposalOutcome {
-        // The answer would come from this member's data.
+        // The response would come from this member's data.
         if let Err(error) = self.corruption.check_serving() {
             return ProposalOutcome::Refused(error.to_string());
         }
@@ -152,10 +152,10 @@ impl Proposals {
     pub async fn wait_for_earlier(&self) -> Result<(), StoreError> {
         let nothing = Command::Transact(Transaction::default());
         let command = codec::encode(&nothing).map_err(|error| StoreError::Failed(error.to_string()))?;
-        let (outcome, answer) = oneshot::channel();
+        let (outcome, response) = oneshot::channel();
         let pending = PendingProposal { command: command.into(), order: ProposalOrder::AfterEarlier, outcome };
         self.queues.own.send(pending, Wake::Now).await.map_err(|_| shutting_down())?;
-        match answer.await.map_err(|_| shutting_down())? {
+        match response.await.map_err(|_| shutting_down())? {
             ProposalOutcome::Applied { result, .. } => result.map(drop),
             ProposalOutcome::NoSpace => Err(StoreError::NoSpace),
             ProposalOutcome::Refused(reason) | ProposalOutcome::Unknown(reason) => Err(StoreError::Unavailable(reason)),

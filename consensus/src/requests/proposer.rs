@@ -101,7 +101,7 @@ async fn propose(raft: &Raft, batch: Vec<PendingProposal>, commit_timeout: Durat
             let results = response.data.results;
             assert_eq!(results.len(), batch.len(), "the state machine answers every command of entry {index}");
             for (pending, result) in batch.into_iter().zip(results) {
-                pending.answer(ProposalOutcome::Applied { index, result });
+                pending.respond(ProposalOutcome::Applied { index, result });
             }
         }
         Ok(Err(error)) => answer_all(batch, &outcome_of(&error)),
@@ -123,7 +123,7 @@ fn outcome_of(error: &RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> Pr
 
 fn answer_all(batch: Vec<PendingProposal>, outcome: &ProposalOutcome) {
     for pending in batch {
-        pending.answer(outcome.clone());
+        pending.respond(outcome.clone());
     }
 }
 

@@ -26,8 +26,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(10);
 #[derive(Clone)]
 pub struct ReadBarrier {
     pub context: MemberContext,
-    /// The id of this member's data folder.
-    pub folder: u64,
+    /// The id of this member's data directory.
+    pub dir: u64,
     pub log: LogStore,
     pub own_read_index: OwnReadIndex,
     pub read_indexes: Questions<ReadIndexRequest>,
@@ -72,7 +72,7 @@ impl ReadBarrier {
         if leader.id == self.context.id {
             return self.own_read_index.get().await;
         }
-        let reader = Some(Reader { member: self.context.id.0, folder: self.folder, voted_term: self.log.voted_term() });
+        let reader = Some(Reader { member: self.context.id.0, dir: self.dir, voted_term: self.log.voted_term() });
         let response = self.read_indexes.ask(leader.addressee(), ReadIndexRequest { reader }).await;
         match response.map_err(|status| status.to_string())?.outcome {
             Some(read_index_response::Outcome::Index(index)) => Ok(index),

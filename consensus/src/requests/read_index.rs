@@ -1,8 +1,8 @@
 //! The leader's side of linearizable reads: its committed index, once a quorum has confirmed that no later leader can have been
 //! elected (ReadIndex, dissertation section 6.4).
 //!
-//! openraft has such a check, too. It (0.10.0-alpha.37) may take a late answer to an earlier append for the answer to a newer
-//! request, and then a deposed leader passes it. Here, every request has its own answer.
+//! openraft has such a check, too. It (0.10.0-alpha.37) may take a late response to an earlier append for the response to a newer
+//! request, and then a deposed leader passes it. Here, every request has its own response.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -58,7 +58,7 @@ impl OwnReadIndex {
 #[derive(Clone)]
 pub struct ReadIndexConfirmer {
     context: MemberContext,
-    answer_timeout: Duration,
+    response_timeout: Duration,
     voted_terms: Questions<VotedTermRequest>,
 }
 
@@ -74,16 +74,16 @@ impl LeaderState {
     fn has_quorum_with(&self, leader: MemberId, reader: Reader) -> bool {
         let membership = self.membership.membership();
         let id = MemberId(reader.member);
-        // A member with another folder has forgotten its votes.
-        membership.get_node(&id).is_some_and(|member| member.folder == Some(reader.folder))
+        // A member with another directory has forgotten its votes.
+        membership.get_node(&id).is_some_and(|member| member.dir == Some(reader.dir))
             && reader.voted_term <= self.term
             && is_quorum(membership.get_joint_config(), &BTreeSet::from([leader, id]))
     }
 }
 
 impl ReadIndexConfirmer {
-    pub fn new(context: MemberContext, answer_timeout: Duration) -> Self {
-        Self { voted_terms: Questions::new(context.channels.clone()), context, answer_timeout }
+    pub fn new(context: MemberContext, response_timeout: Duration) -> Self {
+        Self { voted_terms: Questions::new(context.channels.clone()), context, response_timeout }
     }
 
     /// An index that covers every write that any leader acknowledged before the call.
@@ -92,7 +92,7 @@ impl ReadIndexConfirmer {
     /// Why this member cannot know it.
     pub async fn read_index(self) -> Result<u64, String> {
         let leader = self.leader_state().await?;
-        tokio::time::timeout(self.answer_timeout, self.confirm(&leader)).await.map_err(|_| NO_QUORUM.to_owned())??;
+        tokio::time::timeout(self.response_timeout, self.confirm(&leader)).await.map_err(|_| NO_QUORUM.to_owned())??;
         Ok(leader.committed)
     }
 
@@ -119,18 +119,18 @@ impl ReadIndexConfirmer {
         let membership = leader.membership.membership();
         let voters: BTreeSet<MemberId> = membership.voter_ids().collect();
         let others = membership.nodes().filter(|(id, _)| **id != self.context.id && voters.contains(*id));
-        let mut answers: FuturesUnordered<_> = others.map(|(id, member)| self.confirmation(*id, member, leader.term)).collect();
+        let mut responses: FuturesUnordered<_> = others.map(|(id, member)| self.confirmation(*id, member, leader.term)).collect();
         let mut confirmed = BTreeSet::from([self.context.id]);
         while !is_quorum(membership.get_joint_config(), &confirmed) {
-            confirmed.extend(answers.next().await.ok_or_else(|| NO_QUORUM.to_owned())?);
+            confirmed.extend(responses.next().await.ok_or_else(|| NO_QUORUM.to_owned())?);
         }
         Ok(())
     }
 
     /// Returns the member's id if it answers that it has not voted in a term after `term`.
     async fn confirmation(&self, id: MemberId, member: &Member, term: u64) -> Option<MemberId> {
-        let answer = self.voted_terms.ask(Addressee::new(id, member), VotedTermRequest {}).await.ok()?;
-        (answer.term <= term).then_some(id)
+        let response = self.voted_terms.ask(Addressee::new(id, member), VotedTermRequest {}).await.ok()?;
+        (response.term <= term).then_some(id)
     }
 }
 
@@ -143,11 +143,11 @@ mod tests {
 
     #[test]
     fn a_reader_confirms_the_leader_only_as_a_part_of_a_quorum() {
-        let reader = Reader { member: 2, folder: 20, voted_term: 7 };
+        let reader = Reader { member: 2, dir: 20, voted_term: 7 };
         let cases: [(&str, &[&[u64]], Reader, bool); 7] = [
             ("two of three", &[&[1, 2, 3]], reader, true),
             ("a later vote", &[&[1, 2, 3]], Reader { voted_term: 8, ..reader }, false),
-            ("another folder", &[&[1, 2, 3]], Reader { folder: 21, ..reader }, false),
+            ("another directory", &[&[1, 2, 3]], Reader { dir: 21, ..reader }, false),
             ("a learner", &[&[1, 3, 4]], reader, false),
             ("two of five", &[&[1, 2, 3, 4, 5]], reader, false),
             ("half of a joint membership", &[&[1, 2, 3], &[1, 3, 4]], reader, false),
@@ -155,7 +155,7 @@ mod tests {
         ];
         for (case, voters, reader, expected) in cases {
             let members: BTreeMap<_, _> =
-                (1..=5).map(|id| (MemberId(id), Member { folder: Some(id * 10), ..Member::default() })).collect();
+                (1..=5).map(|id| (MemberId(id), Member { dir: Some(id * 10), ..Member::default() })).collect();
             let voters = voters.iter().map(|ids| ids.iter().copied().map(MemberId).collect()).collect();
             let membership = Arc::new(StoredMembership::new(None, Membership::new(voters, members).unwrap()));
             assert_eq!(

@@ -28,13 +28,13 @@ pub struct ElectionService {
 
 impl ElectionService {
     pub async fn vote(&self, request: proto::VoteRequest) -> Result<proto::VoteResponse, Status> {
-        let answer = self.raft.vote(wire::parse_vote_request(request)?).await.map_err(stopped)?;
-        Ok(wire::vote_response(&answer))
+        let response = self.raft.vote(wire::parse_vote_request(request)?).await.map_err(stopped)?;
+        Ok(wire::vote_response(&response))
     }
 
     pub async fn pre_vote(&self, request: proto::VoteRequest) -> Result<proto::VoteResponse, Status> {
-        let answer = self.raft.pre_vote(wire::parse_vote_request(request)?).await.map_err(stopped)?;
-        Ok(wire::vote_response(&answer))
+        let response = self.raft.pre_vote(wire::parse_vote_request(request)?).await.map_err(stopped)?;
+        Ok(wire::vote_response(&response))
     }
 
     pub async fn transfer_leader(&self, request: proto::TransferLeaderRequest) -> Result<proto::TransferLeaderResponse, Status> {

@@ -31,11 +31,11 @@ pub struct ForwardingService {
 
 impl ForwardingService {
     pub fn forward(&self, requests: MessageStream<proto::ForwardRequest>) -> MessageStream<proto::ForwardResponse> {
-        let (answers, outgoing) = mpsc::channel(MAX_QUEUED_RESPONSES);
+        let (responses, outgoing) = mpsc::channel(MAX_QUEUED_RESPONSES);
         let proposals = self.proposals.clone();
         let shutdown = self.shutdown.clone();
         tokio::spawn(async move {
-            shutdown.run_until_cancelled(propose_all(&proposals, requests, answers)).await;
+            shutdown.run_until_cancelled(propose_all(&proposals, requests, responses)).await;
         });
         Box::pin(ReceiverStream::new(outgoing))
     }
@@ -45,7 +45,7 @@ impl ForwardingService {
 async fn propose_all(
     proposals: &Proposals,
     mut requests: MessageStream<proto::ForwardRequest>,
-    answers: mpsc::Sender<Result<proto::ForwardResponse, Status>>,
+    responses: mpsc::Sender<Result<proto::ForwardResponse, Status>>,
 ) {
     let mut waiting = FuturesUnordered::new();
     let mut waiting_bytes = 0;
@@ -77,7 +77,7 @@ async fn propose_all(
                     bytes += next.encoded_len();
                     outcomes.push(next);
                 }
-                if answers.send(Ok(proto::ForwardResponse { outcomes })).await.is_err() {
+                if responses.send(Ok(proto::ForwardResponse { outcomes })).await.is_err() {
                     return;
                 }
             }
@@ -99,7 +99,7 @@ mod tests {
     /// A message that is too large would break the stream, and with it every proposal on it.
     #[test]
     fn the_largest_answers_that_can_share_a_message_fit_into_one() {
-        let answer_of = |value_bytes: usize| {
+        let response_of = |value_bytes: usize| {
             let previous = KeyValue {
                 key: "k".into(),
                 value: vec![0; value_bytes].into(),
@@ -112,8 +112,8 @@ mod tests {
             let result = TransactionResult { succeeded: true, revision: Revision(2), responses };
             outcome_message(1, ProposalOutcome::Applied { index: 1, result: Ok(CommandReply::Transaction(result)) })
         };
-        let almost_full = answer_of(FORWARD_MESSAGE_BYTES - 100);
-        let largest = answer_of(codec::LIMIT_BYTES - 100);
+        let almost_full = response_of(FORWARD_MESSAGE_BYTES - 100);
+        let largest = response_of(codec::LIMIT_BYTES - 100);
         assert!(almost_full.encoded_len() < FORWARD_MESSAGE_BYTES && largest.encoded_len() > codec::LIMIT_BYTES - 100);
         let message = proto::ForwardResponse { outcomes: vec![almost_full, largest] };
         assert!(message.encoded_len() <= MAX_MESSAGE_BYTES, "{}", message.encoded_len());

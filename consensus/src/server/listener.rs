@@ -63,8 +63,8 @@ impl PeerListener {
         let expected = Arc::new(ExpectedTarget {
             cluster: self.channels.cluster().clone(),
             member: self.member_id.0.to_string(),
-            folder: self.services.folder.ids().own.to_string(),
-            other_folder_expected: self.services.folder.other_folder_expected.clone(),
+            dir: self.services.dir.ids().own.to_string(),
+            other_dir_expected: self.services.dir.other_dir_expected.clone(),
         });
         let server = PeerServer { services: self.services };
         if stream.get_ref().1.alpn_protocol() == Some(FRAMES) {

@@ -10,14 +10,14 @@ use super::{
     snapshots::SnapshotService,
 };
 use crate::{
-    membership::folder::FolderRecord,
+    membership::dir::DirRecord,
     raft::wire::proto::{self, peer_server::Peer},
     transport::{protocol::MessageStream, questions::MAX_UNANSWERED},
 };
 
 /// The services behind the protocol.
 pub struct PeerServices {
-    pub folder: Arc<FolderRecord>,
+    pub dir: Arc<DirRecord>,
     pub replication: ReplicationService,
     pub elections: ElectionService,
     pub snapshots: SnapshotService,
@@ -32,9 +32,9 @@ pub struct PeerServer {
 }
 
 impl PeerServer {
-    /// A member that is not admitted yet must not vote or acknowledge anything: its data folder may have been emptied.
+    /// A member that is not admitted yet must not vote or acknowledge anything: its data directory may have been emptied.
     pub fn check_admitted(&self) -> Result<(), Status> {
-        if self.services.folder.is_admitted() { Ok(()) } else { Err(Status::unavailable("not yet a part of the group")) }
+        if self.services.dir.is_admitted() { Ok(()) } else { Err(Status::unavailable("not yet a part of the group")) }
     }
 }
 
@@ -57,11 +57,11 @@ impl Peer for PeerServer {
     ) -> Result<Response<Self::HeartbeatStreamStream>, Status> {
         self.check_admitted()?;
         let services = self.services.clone();
-        let answers = request.into_inner().and_then(move |request| {
+        let responses = request.into_inner().and_then(move |request| {
             let services = services.clone();
             async move { services.replication.append(request).await }
         });
-        Ok(Response::new(answers.boxed()))
+        Ok(Response::new(responses.boxed()))
     }
 
     async fn append_stream(
@@ -91,7 +91,7 @@ impl Peer for PeerServer {
     }
 
     async fn voted_term(&self, _request: Request<proto::VotedTermRequest>) -> Result<Response<proto::VotedTermResponse>, Status> {
-        // A member whose data folder was emptied does not know how it has voted.
+        // A member whose data directory was emptied does not know how it has voted.
         self.check_admitted()?;
         Ok(Response::new(self.services.elections.voted_term()))
     }
@@ -140,11 +140,11 @@ impl Peer for PeerServer {
         request: Request<Streaming<proto::ReadIndexRequest>>,
     ) -> Result<Response<Self::ReadIndexStreamStream>, Status> {
         let services = self.services.clone();
-        let answers = request.into_inner().map_ok(move |request| {
+        let responses = request.into_inner().map_ok(move |request| {
             let services = services.clone();
             async move { Ok(services.group.read_index(request).await) }
         });
-        Ok(Response::new(Box::pin(answers.try_buffered(MAX_UNANSWERED))))
+        Ok(Response::new(Box::pin(responses.try_buffered(MAX_UNANSWERED))))
     }
 
     async fn status(&self, _request: Request<proto::StatusRequest>) -> Result<Response<proto::StatusResponse>, Status> {

@@ -39,14 +39,14 @@ impl ReplicationService {
         let is_heartbeat = request.entries.is_empty();
         self.contact.record(request.vote.leader_id.voted_for);
         self.watchdog.record_heartbeat();
-        let answer = self.context.raft.append_entries(request).await.map_err(stopped)?;
-        self.watchdog.record_answer();
+        let response = self.context.raft.append_entries(request).await.map_err(stopped)?;
+        self.watchdog.record_response();
         // A heartbeat names the last entry that this member has acknowledged to this leader. openraft relies on that entry.
-        if is_heartbeat && matches!(answer, Err(AppendError::Conflict { .. })) {
+        if is_heartbeat && matches!(response, Err(AppendError::Conflict { .. })) {
             self.removal.end_member(RemovalReason::RolledBack(self.context.id)).await;
             return Err(Status::data_loss("this member has lost entries that it had acknowledged"));
         }
-        Ok(wire::append_response(&answer))
+        Ok(wire::append_response(&response))
     }
 
     pub fn append_stream(&self, incoming: MessageStream<proto::AppendRequest>) -> MessageStream<proto::AppendResponse> {
@@ -70,24 +70,24 @@ impl ReplicationService {
             }
         });
         let watchdog = self.watchdog.clone();
-        let answers = self.context.raft.stream_append(requests).map(move |answer| match answer {
+        let responses = self.context.raft.stream_append(requests).map(move |response| match response {
             Ok(result) => {
-                watchdog.record_answer();
+                watchdog.record_response();
                 Ok(wire::append_response(&result))
             }
             Err(fatal) => Err(stopped(fatal)),
         });
         // The requests before the rejected one are answered first.
         let end = futures::stream::once(async move { rejected.load(Ordering::Acquire).then(|| Err(no_space())) });
-        let answers = answers.chain(end.filter_map(std::future::ready));
-        Box::pin(answers.take_until(self.shutdown.clone().cancelled_owned()))
+        let responses = responses.chain(end.filter_map(std::future::ready));
+        Box::pin(responses.take_until(self.shutdown.clone().cancelled_owned()))
     }
 }
 
-/// Leaves out each answer that repeats the one before, as that to a request which only announces a commit does.
-pub fn without_repetitions(answers: MessageStream<proto::AppendResponse>) -> MessageStream<proto::AppendResponse> {
+/// Leaves out each response that repeats the one before, as that to a request which only announces a commit does.
+pub fn without_repetitions(responses: MessageStream<proto::AppendResponse>) -> MessageStream<proto::AppendResponse> {
     let mut previous = None;
-    answers.try_filter(move |answer| std::future::ready(previous.replace(*answer) != Some(*answer))).boxed()
+    responses.try_filter(move |response| std::future::ready(previous.replace(*response) != Some(*response))).boxed()
 }
 
 #[cfg(test)]
@@ -98,7 +98,7 @@ mod tests {
     #[tokio::test]
     async fn an_acknowledgement_is_sent_only_once() {
         let matched = |index| wire::append_response(&Ok(Some(log_id(1, index))));
-        let answers = futures::stream::iter([1, 1, 2, 3, 3, 3].map(matched).map(Ok)).boxed();
-        assert_eq!(without_repetitions(answers).try_collect::<Vec<_>>().await.unwrap(), [1, 2, 3].map(matched));
+        let responses = futures::stream::iter([1, 1, 2, 3, 3, 3].map(matched).map(Ok)).boxed();
+        assert_eq!(without_repetitions(responses).try_collect::<Vec<_>>().await.unwrap(), [1, 2, 3].map(matched));
     }
 }

@@ -16,16 +16,16 @@ use tower::Service;
 
 use crate::{
     raft::wire::proto::OpenStream,
-    transport::protocol::{ANY_MEMBER, CLUSTER_HEADER, FOLDER_HEADER, TARGET_HEADER},
+    transport::protocol::{ANY_MEMBER, CLUSTER_HEADER, DIR_HEADER, TARGET_HEADER},
 };
 
 /// The member that requests must be for, as the headers name it.
 pub struct ExpectedTarget {
     pub cluster: MetadataValue<Ascii>,
     pub member: String,
-    pub folder: String,
-    /// Notified at each request for this member with another folder.
-    pub other_folder_expected: Arc<Notify>,
+    pub dir: String,
+    /// Notified at each request for this member with another directory.
+    pub other_dir_expected: Arc<Notify>,
 }
 
 impl ExpectedTarget {
@@ -35,12 +35,12 @@ impl ExpectedTarget {
         if request.uri().path().ends_with("/Join") && header(TARGET_HEADER) == Some(ANY_MEMBER.0.to_string().as_bytes()) {
             return Ok(());
         }
-        self.check_member(header(TARGET_HEADER), header(FOLDER_HEADER))
+        self.check_member(header(TARGET_HEADER), header(DIR_HEADER))
     }
 
     pub fn check_opening(&self, opening: &OpenStream) -> Result<(), Status> {
         self.check_cluster(Some(opening.cluster.as_bytes()))?;
-        self.check_member(Some(opening.target.as_bytes()), opening.folder.as_deref().map(str::as_bytes))
+        self.check_member(Some(opening.target.as_bytes()), opening.dir.as_deref().map(str::as_bytes))
     }
 
     fn check_cluster(&self, cluster: Option<&[u8]>) -> Result<(), Status> {
@@ -50,12 +50,12 @@ impl ExpectedTarget {
         Ok(())
     }
 
-    fn check_member(&self, member: Option<&[u8]>, folder: Option<&[u8]>) -> Result<(), Status> {
+    fn check_member(&self, member: Option<&[u8]>, dir: Option<&[u8]>) -> Result<(), Status> {
         if member != Some(self.member.as_bytes()) {
             return Err(Status::failed_precondition("another member has this address now"));
         }
-        if folder.is_some_and(|folder| folder != self.folder.as_bytes()) {
-            self.other_folder_expected.notify_waiters();
+        if dir.is_some_and(|dir| dir != self.dir.as_bytes()) {
+            self.other_dir_expected.notify_waiters();
             return Err(Status::failed_precondition("the member at this address has a different data directory"));
         }
         Ok(())

@@ -8,7 +8,7 @@ use trireme_storage::state_machine::StateMachine;
 use crate::{
     error::ConsensusError,
     raft::wire::proto::{DiskUseRequest, DiskUseResponse},
-    transport::{Addressee, Channels, Lane},
+    transport::{Addressee, Channels, TrafficClass},
 };
 
 /// The times are `None` before the first sync.
@@ -42,7 +42,7 @@ impl DiskUse {
 
 /// Asks another member. That of a release without this call answers with an error.
 pub async fn fetch_disk_use(channels: &Channels, member: Addressee<'_>) -> Result<DiskUse, ConsensusError> {
-    let response = channels.client(member, Lane::Control).disk_use(DiskUseRequest {}).await;
+    let response = channels.client(member, TrafficClass::Control).disk_use(DiskUseRequest {}).await;
     let DiskUseResponse { size_bytes, sync_mean_seconds, sync_p99_seconds } =
         response.map_err(|status| ConsensusError::Unreachable(status.to_string()))?.into_inner();
     Ok(DiskUse { size_bytes, sync_mean_seconds, sync_p99_seconds })

@@ -10,12 +10,12 @@ use trireme_storage::{
 use crate::{
     error::ConsensusError,
     leadership::Role,
-    member::{FolderIds, Member},
+    member::{DirIds, Member},
     raft::wire::{
         self,
         proto::{self, StatusRequest},
     },
-    transport::{Addressee, Channels, Lane},
+    transport::{Addressee, Channels, TrafficClass},
 };
 
 /// The status of one member, as it reports it.
@@ -59,9 +59,9 @@ pub struct MemberStatus {
     /// Whether the member refuses writes that grow the store.
     #[serde(skip)]
     pub is_at_size_limit: bool,
-    /// The data folders by which the members of a new group know each other.
+    /// The data directories by which the members of a new group know each other.
     #[serde(skip)]
-    pub folders: FolderIds,
+    pub dirs: DirIds,
     /// The initial list with which the member was started; empty if it joined later.
     #[serde(skip)]
     pub initial_members: String,
@@ -91,7 +91,7 @@ fn as_optional_number<S: Serializer>(id: &Option<MemberId>, serializer: S) -> Re
 
 /// Asks another member for its status.
 pub async fn fetch_status(channels: &Channels, member: Addressee<'_>) -> Result<MemberStatus, ConsensusError> {
-    let mut client = channels.client(member, Lane::Control);
+    let mut client = channels.client(member, TrafficClass::Control);
     let response = client.status(StatusRequest {}).await;
     Ok(response.map_err(|status| ConsensusError::Unreachable(status.to_string()))?.into_inner().into())
 }
@@ -99,7 +99,7 @@ pub async fn fetch_status(channels: &Channels, member: Addressee<'_>) -> Result<
 impl From<&MemberStatus> for proto::StatusResponse {
     fn from(status: &MemberStatus) -> Self {
         let members = status.members.iter();
-        let known = status.folders.known.iter();
+        let known = status.dirs.known.iter();
         Self {
             node_id: status.member_id.0,
             name: status.name.clone(),
@@ -124,8 +124,8 @@ impl From<&MemberStatus> for proto::StatusResponse {
             own_size_limit_bytes: status.own_size_limit_bytes,
             is_at_size_limit: status.is_at_size_limit,
             initial_members: status.initial_members.clone(),
-            folder_id: status.folders.own,
-            known_folders: known.map(|(id, folder)| proto::KnownFolder { node_id: id.0, folder_id: *folder }).collect(),
+            dir_id: status.dirs.own,
+            known_dirs: known.map(|(id, dir)| proto::KnownDir { node_id: id.0, dir_id: *dir }).collect(),
         }
     }
 }
@@ -161,9 +161,9 @@ impl From<proto::StatusResponse> for MemberStatus {
             own_size_limit_bytes: response.own_size_limit_bytes,
             is_at_size_limit: response.is_at_size_limit,
             initial_members: response.initial_members,
-            folders: FolderIds {
-                own: response.folder_id,
-                known: response.known_folders.into_iter().map(|known| (MemberId(known.node_id), known.folder_id)).collect(),
+            dirs: DirIds {
+                own: response.dir_id,
+                known: response.known_dirs.into_iter().map(|known| (MemberId(known.node_id), known.dir_id)).collect(),
             },
         }
     }

@@ -20,7 +20,7 @@ use super::{
     dialer::{Dialer, PeerStream},
     frames::FramedConnection,
     peer_metrics::PeerMetrics,
-    protocol::{ANY_MEMBER, CLUSTER_HEADER, FOLDER_HEADER, FRAMES, MAX_MESSAGE_BYTES, MessageStream, TARGET_HEADER},
+    protocol::{ANY_MEMBER, CLUSTER_HEADER, DIR_HEADER, FRAMES, MAX_MESSAGE_BYTES, MessageStream, TARGET_HEADER},
     tls::{PeerTls, TlsEnds, TlsError},
 };
 use crate::{
@@ -31,7 +31,7 @@ use crate::{
 
 /// What a connection is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Lane {
+pub enum TrafficClass {
     /// Heartbeats, votes, read indexes, status: small and urgent.
     Control,
     /// Log entries for a member that does not know frames.
@@ -42,23 +42,23 @@ pub enum Lane {
 }
 
 /// The member that a request is for. Any other member at its address refuses the request, and so does the same member with
-/// another data folder: after losing its data, it may lead a second group.
+/// another data directory: after losing its data, it may lead a second group.
 #[derive(Clone, Copy)]
 pub struct Addressee<'a> {
     pub id: MemberId,
     pub address: &'a str,
     /// `None` for a member that has not registered yet.
-    pub folder: Option<u64>,
+    pub dir: Option<u64>,
 }
 
 impl<'a> Addressee<'a> {
     pub fn new(id: MemberId, member: &'a Member) -> Self {
-        Self { id, address: &member.address, folder: member.folder }
+        Self { id, address: &member.address, dir: member.dir }
     }
 
     /// Whichever member listens at `address`. Only [`PeerClient::join`] is served that way.
     pub fn any_at(address: &'a str) -> Self {
-        Self { id: ANY_MEMBER, address, folder: None }
+        Self { id: ANY_MEMBER, address, dir: None }
     }
 }
 
@@ -70,15 +70,15 @@ pub type Client = PeerClient<InterceptedService<Channel, Addressing>>;
 pub struct Addressing {
     cluster: MetadataValue<Ascii>,
     target: MetadataValue<Ascii>,
-    folder: Option<MetadataValue<Ascii>>,
+    dir: Option<MetadataValue<Ascii>>,
 }
 
 impl Interceptor for Addressing {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         request.metadata_mut().insert(CLUSTER_HEADER, self.cluster.clone());
         request.metadata_mut().insert(TARGET_HEADER, self.target.clone());
-        if let Some(folder) = &self.folder {
-            request.metadata_mut().insert(FOLDER_HEADER, folder.clone());
+        if let Some(dir) = &self.dir {
+            request.metadata_mut().insert(DIR_HEADER, dir.clone());
         }
         Ok(request)
     }
@@ -95,7 +95,7 @@ impl hyper::rt::Executor<Pin<Box<dyn Future<Output = ()> + Send>>> for MemberExe
 }
 
 /// One connection for each.
-type ChannelKey = (MemberId, String, Lane);
+type ChannelKey = (MemberId, String, TrafficClass);
 
 struct Shared {
     executor: MemberExecutor,
@@ -168,13 +168,13 @@ impl Channels {
     }
 
     /// A client that connects when it is first used.
-    pub fn client(&self, Addressee { id: target, address, folder }: Addressee<'_>, lane: Lane) -> Client {
-        let key = (target, address.to_owned(), lane);
+    pub fn client(&self, Addressee { id: target, address, dir }: Addressee<'_>, class: TrafficClass) -> Client {
+        let key = (target, address.to_owned(), class);
         let channel = self.shared.open.lock().entry(key).or_insert_with(|| self.channel(target, address)).clone();
         let addressing = Addressing {
             cluster: self.shared.cluster.clone(),
             target: MetadataValue::from(target.0),
-            folder: folder.map(MetadataValue::from),
+            dir: dir.map(MetadataValue::from),
         };
         PeerClient::with_interceptor(channel, addressing)
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
@@ -192,7 +192,7 @@ impl Channels {
     ) -> Result<MessageStream<proto::AppendResponse>, Status> {
         match self.connect_with_frames(addressee).await? {
             Some(connection) => connection.call(&self.opening(Call::AppendStream, addressee), requests).await,
-            None => Ok(self.client(addressee, Lane::Replication).append_stream(requests).await?.into_inner().boxed()),
+            None => Ok(self.client(addressee, TrafficClass::Replication).append_stream(requests).await?.into_inner().boxed()),
         }
     }
 
@@ -207,7 +207,7 @@ impl Channels {
     ) -> Result<MessageStream<proto::ForwardResponse>, Status> {
         match self.connect_with_frames(addressee).await? {
             Some(connection) => connection.call(&self.opening(Call::Forward, addressee), requests).await,
-            None => Ok(self.client(addressee, Lane::Forward).forward(requests).await?.into_inner().boxed()),
+            None => Ok(self.client(addressee, TrafficClass::Forward).forward(requests).await?.into_inner().boxed()),
         }
     }
 
@@ -224,7 +224,7 @@ impl Channels {
             call: call.into(),
             cluster: String::from_utf8_lossy(self.shared.cluster.as_encoded_bytes()).into_owned(),
             target: addressee.id.0.to_string(),
-            folder: addressee.folder.map(|folder| folder.to_string()),
+            dir: addressee.dir.map(|dir| dir.to_string()),
         }
     }
 

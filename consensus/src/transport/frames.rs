@@ -1,7 +1,7 @@
 //! A stream of messages in both directions, on a TLS connection of its own and without HTTP/2.
 //!
-//! A frame has a length of four bytes, its kind in one byte, and for most kinds a message. Each end sends keep-alives while it has
-//! nothing else to send, also when it does not read. So an end that is only slow is not taken for a dead one.
+//! A frame has a length of four bytes, its kind in one byte, and for most kinds a message. Each end sends keep-alives while it
+//! has nothing else to send, also when it does not read. So an end that is only slow is not taken for a dead one.
 
 use std::{io, pin::pin, time::Duration};
 
@@ -54,24 +54,24 @@ impl<Io: AsyncRead + AsyncWrite + Send + 'static> FramedConnection<Io> {
         }
     }
 
-    /// The client's end. Returns when the server has accepted the stream. Dropping the answers closes the connection.
+    /// The client's end. Returns when the server has accepted the stream. Dropping the responses closes the connection.
     ///
     /// # Errors
     /// When the server refuses the stream, or the connection breaks.
-    pub async fn call<Request: Message + 'static, Answer: Message + Default + 'static>(
+    pub async fn call<Request: Message + 'static, Response: Message + Default + 'static>(
         self,
         opening: &proto::OpenStream,
         requests: impl Stream<Item = Request> + Send + 'static,
-    ) -> Result<MessageStream<Answer>, Status> {
+    ) -> Result<MessageStream<Response>, Status> {
         let Self { mut reader, mut writer } = self;
         writer.send(MESSAGE, opening).await.map_err(broken)?;
         // If it fails, reading fails as well.
         let sending = AbortOnDropHandle::new(tokio::spawn(async move { writer.send_all(requests.map(Ok)).await }));
         reader.next_frame().await?;
-        let answers = stream::try_unfold((reader, sending), async |(mut reader, sending)| {
-            Ok(reader.next_message().await?.map(|answer| (answer, (reader, sending))))
+        let responses = stream::try_unfold((reader, sending), async |(mut reader, sending)| {
+            Ok(reader.next_message().await?.map(|response| (response, (reader, sending))))
         });
-        Ok(answers.boxed())
+        Ok(responses.boxed())
     }
 
     /// The first message of a client.
@@ -86,25 +86,26 @@ impl<Io: AsyncRead + AsyncWrite + Send + 'static> FramedConnection<Io> {
     ///
     /// # Errors
     /// When the connection ends before the requests do.
-    pub async fn serve<Request: Message + Default + 'static, Answer: Message>(
+    pub async fn serve<Request: Message + Default + 'static, Response: Message>(
         self,
-        service: impl FnOnce(MessageStream<Request>) -> Result<MessageStream<Answer>, Status>,
+        service: impl FnOnce(MessageStream<Request>) -> Result<MessageStream<Response>, Status>,
     ) -> Result<(), Status> {
         let Self { mut reader, mut writer } = self;
         let (sender, requests) = mpsc::channel(1);
-        let answers = service(ReceiverStream::new(requests).map(Ok).boxed());
+        let responses = service(ReceiverStream::new(requests).map(Ok).boxed());
         let receiving = async move {
             while let Some(request) = reader.next_message().await? {
-                // The service may have ended. To close with unread bytes would reset the connection, and could lose the last answers.
+                // The service may have ended. To close with unread bytes would reset the connection, and could lose the last
+                // responses.
                 let _ = sender.send(request).await;
             }
             Ok(())
         };
         let sending = async {
-            match answers {
-                Ok(answers) => {
+            match responses {
+                Ok(responses) => {
                     writer.send(KEEP_ALIVE, &()).await?;
-                    writer.send_all(answers).await
+                    writer.send_all(responses).await
                 }
                 Err(refusal) => writer.end(&refusal).await,
             }
@@ -214,7 +215,7 @@ mod tests {
         (FramedConnection::new(client, &Timing::default()), FramedConnection::new(server, &Timing::default()))
     }
 
-    /// The answers to `requests`, and the error that ends them.
+    /// The responses to `requests`, and the error that ends them.
     async fn exchange(
         requests: impl Stream<Item = String> + Send + 'static,
         service: fn(MessageStream<String>) -> Result<MessageStream<String>, Status>,
@@ -225,7 +226,7 @@ mod tests {
             server.serve(service).await
         });
         match client.call(&proto::OpenStream { cluster: "c".to_owned(), ..Default::default() }, requests).await {
-            Ok(answers) => answers.map_err(|status| status.code()).collect().await,
+            Ok(responses) => responses.map_err(|status| status.code()).collect().await,
             Err(refusal) => vec![Err(refusal.code())],
         }
     }

@@ -18,32 +18,32 @@ pub enum Heartbeats {
 }
 
 impl Heartbeats {
-    /// Takes the stream, and returns it with the answer. So a failure or a timeout closes it, and a late answer cannot pass for that of
-    /// the next heartbeat.
+    /// Takes the stream, and returns it with the response. So a failure or a timeout closes it, and a late response cannot pass
+    /// for that of the next heartbeat.
     ///
     /// # Errors
     /// When the member cannot be reached, or refuses the heartbeat.
     pub async fn send(self, client: impl Fn() -> Client, request: AppendRequest) -> Result<(Self, AppendResponse), Status> {
-        let (requests, mut answers) = match self {
-            Self::Open(requests, answers) => {
-                // If the stream is broken, its answers say why.
+        let (requests, mut responses) = match self {
+            Self::Open(requests, responses) => {
+                // If the stream is broken, its responses say why.
                 let _ = requests.send(request);
-                (requests, answers)
+                (requests, responses)
             }
             Self::Closed => {
                 let (requests, outgoing) = mpsc::unbounded_channel();
                 // Cannot fail, because the receiver is still here.
                 let _ = requests.send(request.clone());
                 match client().heartbeat_stream(UnboundedReceiverStream::new(outgoing)).await {
-                    Ok(answers) => (requests, Box::new(answers.into_inner())),
+                    Ok(responses) => (requests, Box::new(responses.into_inner())),
                     Err(status) if status.code() == Code::Unimplemented => return Self::call(client(), request).await,
                     Err(status) => return Err(status),
                 }
             }
             Self::Calls => return Self::call(client(), request).await,
         };
-        let answer = answers.message().await?.ok_or_else(|| Status::unknown("the member closed the stream"))?;
-        Ok((Self::Open(requests, answers), answer))
+        let response = responses.message().await?.ok_or_else(|| Status::unknown("the member closed the stream"))?;
+        Ok((Self::Open(requests, responses), response))
     }
 
     async fn call(mut client: Client, request: AppendRequest) -> Result<(Self, AppendResponse), Status> {

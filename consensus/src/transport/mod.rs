@@ -1,6 +1,5 @@
 //! Connections between members: mutual TLS, gRPC channels, plain frames, and openraft's network trait over them.
 
-pub mod answer_deadline;
 pub mod backoff;
 pub mod channel;
 pub mod dialer;
@@ -11,11 +10,12 @@ mod outgoing_snapshot;
 mod peer_metrics;
 pub mod protocol;
 pub mod questions;
+pub mod response_deadline;
 pub mod snapshot_sender;
 pub mod tls;
 
 pub use backoff::ReconnectBackoff;
-pub use channel::{Addressee, Channels, Lane};
+pub use channel::{Addressee, Channels, TrafficClass};
 pub use dialer::{Dialer, PeerStream, TcpDialer};
 pub use network::NetworkFactory;
 pub use protocol::FORWARD_MESSAGE_BYTES;

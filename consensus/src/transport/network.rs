@@ -26,10 +26,10 @@ use tonic::{Code, Status};
 use trireme_primitives::member::MemberId;
 
 use super::{
-    answer_deadline::Unanswered,
     backoff,
-    channel::{Addressee, Channels, Client, Lane},
+    channel::{Addressee, Channels, Client, TrafficClass},
     heartbeats::Heartbeats,
+    response_deadline::Unanswered,
     snapshot_sender,
 };
 use crate::{
@@ -54,26 +54,26 @@ pub struct NetworkFactory {
     log: LogStore,
     pub membership: LazyMembership,
     /// How long a member may take to answer entries, or to receive a chunk of a snapshot.
-    answer_timeout: Duration,
+    response_timeout: Duration,
 }
 
 impl NetworkFactory {
-    pub fn new(member_id: MemberId, channels: Channels, log: LogStore, answer_timeout: Duration) -> Self {
-        Self { member_id, channels, log, membership: LazyMembership::default(), answer_timeout }
+    pub fn new(member_id: MemberId, channels: Channels, log: LogStore, response_timeout: Duration) -> Self {
+        Self { member_id, channels, log, membership: LazyMembership::default(), response_timeout }
     }
 
-    fn network(&self, target: MemberId, member: &Member, lane: Lane) -> Network {
+    fn network(&self, target: MemberId, member: &Member, class: TrafficClass) -> Network {
         Network {
             member_id: self.member_id,
             target,
             member: member.clone(),
-            lane,
+            class,
             log: self.log.clone(),
             channels: self.channels.clone(),
             membership: self.membership.clone(),
             acknowledged: None,
             heartbeats: Heartbeats::default(),
-            answer_timeout: self.answer_timeout,
+            response_timeout: self.response_timeout,
         }
     }
 }
@@ -82,15 +82,15 @@ impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
     type Network = Network;
 
     async fn new_client(&mut self, target: MemberId, node: &Member) -> Network {
-        self.network(target, node, Lane::Replication)
+        self.network(target, node, TrafficClass::Replication)
     }
 
     async fn new_heartbeat_client(&mut self, target: MemberId, node: &Member) -> Network {
-        self.network(target, node, Lane::Control)
+        self.network(target, node, TrafficClass::Control)
     }
 
     async fn new_snapshot_client(&mut self, target: MemberId, node: &Member) -> Network {
-        self.network(target, node, Lane::Snapshot)
+        self.network(target, node, TrafficClass::Snapshot)
     }
 }
 
@@ -100,7 +100,7 @@ pub struct Network {
     target: MemberId,
     /// The target as it was when this client was made.
     member: Member,
-    lane: Lane,
+    class: TrafficClass,
     /// The log of this member, which openraft replicates.
     log: LogStore,
     channels: Channels,
@@ -108,21 +108,22 @@ pub struct Network {
     /// The newest entry that the target has acknowledged to this leader.
     acknowledged: Option<LogId>,
     heartbeats: Heartbeats,
-    answer_timeout: Duration,
+    response_timeout: Duration,
 }
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 
 impl Network {
-    /// The target with its current address: openraft keeps this `Network` as long as this member leads, and the address may change.
+    /// The target with its current address: openraft keeps this `Network` as long as this member leads, and the address may
+    /// change.
     fn current_member(&self) -> Member {
         let server = self.membership.get().map(|server| server.borrow_watched());
         let member = server.as_ref().and_then(|metrics| metrics.membership_config.membership().get_node(&self.target));
         member.unwrap_or(&self.member).clone()
     }
 
-    fn client(&self, lane: Lane) -> Client {
-        self.channels.client(Addressee::new(self.target, &self.current_member()), lane)
+    fn client(&self, class: TrafficClass) -> Client {
+        self.channels.client(Addressee::new(self.target, &self.current_member()), class)
     }
 
     fn timed_out(&self, action: RPCTypes, timeout: Duration) -> RPCError<TypeConfig> {
@@ -136,9 +137,9 @@ impl Network {
         call: impl Future<Output = Result<tonic::Response<T>, Status>>,
     ) -> RpcResult<T> {
         let mut timed = self.channels.metrics.start(self.target);
-        let answer = tokio::time::timeout(option.hard_ttl(), call).await;
-        timed.is_answered = matches!(answer, Ok(Ok(_)));
-        match answer {
+        let reply = tokio::time::timeout(option.hard_ttl(), call).await;
+        timed.is_answered = matches!(reply, Ok(Ok(_)));
+        match reply {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => Err(rpc_error(&status)),
             Err(_) => Err(self.timed_out(action, option.hard_ttl())),
@@ -167,8 +168,8 @@ fn stop_when_purged(
 
 /// Records what a member has acknowledged. Returns an error if it lacks an entry that it had acknowledged: openraft
 /// (0.10.0-alpha.37) relies on such entries. The member notices the loss at the next heartbeat, and ends.
-fn check_progress(acknowledged: &mut Option<LogId>, answer: AppendResult<TypeConfig>) -> RpcResult<AppendResult<TypeConfig>> {
-    match &answer {
+fn check_progress(acknowledged: &mut Option<LogId>, response: AppendResult<TypeConfig>) -> RpcResult<AppendResult<TypeConfig>> {
+    match &response {
         Ok(matched) => *acknowledged = (*acknowledged).max(*matched),
         Err(AppendError::Conflict { log_id: at, .. }) if Some(*at) <= *acknowledged => {
             return Err(rpc_error(&Status::failed_precondition(format!(
@@ -178,7 +179,7 @@ fn check_progress(acknowledged: &mut Option<LogId>, answer: AppendResult<TypeCon
         }
         Err(_) => {}
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// openraft pauses longer after `Unreachable` than after any other error.
@@ -205,7 +206,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         option: RPCOption,
     ) -> RpcResult<AppendResult<TypeConfig>> {
         let request = wire::append_request(&rpc).map_err(malformed)?;
-        let sending = std::mem::take(&mut self.heartbeats).send(|| self.client(self.lane), request).map_ok(tonic::Response::new);
+        let sending = std::mem::take(&mut self.heartbeats).send(|| self.client(self.class), request).map_ok(tonic::Response::new);
         let (heartbeats, response) = self.with_timeout(RPCTypes::AppendEntries, &option, sending).await?;
         self.heartbeats = heartbeats;
         wire::parse_append_response(response).map_err(malformed)
@@ -219,7 +220,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        if self.lane != Lane::Replication {
+        if self.class != TrafficClass::Replication {
             return stream_append_sequential(self, input, option);
         }
         Box::pin(async move {
@@ -234,7 +235,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
             let unanswered = Unanswered::default();
             let sent = unanswered.clone();
             let requests = input.enumerate().scan((), move |(), (number, request)| {
-                // A later request without entries only announces a commit. Its answer would repeat the one before.
+                // A later request without entries only announces a commit. Its response would repeat the one before.
                 if number == 0 || !request.entries.is_empty() {
                     sent.record_sent();
                 }
@@ -243,25 +244,25 @@ impl RaftNetworkV2<TypeConfig> for Network {
             });
             let member = self.current_member();
             let opening = self.channels.append_stream(Addressee::new(self.target, &member), requests);
-            let answers = opening.await.map_err(|status| rpc_error(&status))?;
+            let responses = opening.await.map_err(|status| rpc_error(&status))?;
             let acknowledged = &mut self.acknowledged;
-            let answers = unanswered.limit(answers, self.answer_timeout).map(move |answer| match answer {
-                Ok(answer) => check_progress(acknowledged, wire::parse_append_response(answer).map_err(malformed)?),
+            let responses = unanswered.limit(responses, self.response_timeout).map(move |response| match response {
+                Ok(response) => check_progress(acknowledged, wire::parse_append_response(response).map_err(malformed)?),
                 Err(status) => Err(rpc_error(&status)),
             });
-            let answers: BoxStream<'s, RpcResult<AppendResult<TypeConfig>>> = Box::pin(answers);
-            Ok(answers)
+            let responses: BoxStream<'s, RpcResult<AppendResult<TypeConfig>>> = Box::pin(responses);
+            Ok(responses)
         })
     }
 
     async fn vote(&mut self, rpc: VoteRequest<TypeConfig>, option: RPCOption) -> RpcResult<VoteResponse<TypeConfig>> {
-        let mut client = self.client(Lane::Control);
+        let mut client = self.client(TrafficClass::Control);
         let response = self.with_timeout(RPCTypes::Vote, &option, client.vote(wire::vote_request(&rpc))).await?;
         wire::parse_vote_response(response).map_err(malformed)
     }
 
     async fn pre_vote(&mut self, rpc: VoteRequest<TypeConfig>, option: RPCOption) -> RpcResult<VoteResponse<TypeConfig>> {
-        let mut client = self.client(Lane::Control);
+        let mut client = self.client(TrafficClass::Control);
         let response = self.with_timeout(RPCTypes::Vote, &option, client.pre_vote(wire::vote_request(&rpc))).await?;
         wire::parse_vote_response(response).map_err(malformed)
     }
@@ -273,9 +274,9 @@ impl RaftNetworkV2<TypeConfig> for Network {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let client = self.client(Lane::Snapshot);
+        let client = self.client(TrafficClass::Snapshot);
         let sending = async {
-            snapshot_sender::wait_until_answering(&client, self.answer_timeout).await;
+            snapshot_sender::wait_until_answering(&client, self.response_timeout).await;
             // openraft goes on after this entry, although the state that is sent is newer.
             let last = snapshot.meta.last_log_id;
             self.log.holds.hold(self.target, last.map_or(0, |id| id.index));
@@ -284,7 +285,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
                     NetworkError::from_string("the entries after the snapshot were purged while the member was away").into()
                 );
             }
-            snapshot_sender::send(&client, self.target, vote, snapshot, self.answer_timeout).await
+            snapshot_sender::send(&client, self.target, vote, snapshot, self.response_timeout).await
         };
         let sent = tokio::select! {
             sent = sending => sent,
@@ -302,7 +303,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         option: RPCOption,
     ) -> RpcResult<TransferLeaderResponse<TypeConfig>> {
         use proto::transfer_leader_response::Outcome;
-        let mut client = self.client(Lane::Control);
+        let mut client = self.client(TrafficClass::Control);
         let response =
             self.with_timeout(RPCTypes::TransferLeader, &option, client.transfer_leader(wire::transfer_request(&req))).await?;
         Ok(match response.outcome.ok_or_else(|| malformed(WireError::Missing("outcome")))? {
@@ -349,10 +350,10 @@ mod tests {
     #[test]
     fn a_member_that_lost_an_acknowledged_entry_is_an_error() {
         let mut acknowledged = None;
-        let mut check = |answer| check_progress(&mut acknowledged, answer);
+        let mut check = |response| check_progress(&mut acknowledged, response);
         // The leader searches for the last entry that both logs have.
-        for answer in [Err(wire::conflict(log_id(1, 9))), Ok(None), Ok(Some(log_id(1, 5))), Ok(Some(log_id(1, 4)))] {
-            assert_eq!(check(answer.clone()).unwrap(), answer);
+        for response in [Err(wire::conflict(log_id(1, 9))), Ok(None), Ok(Some(log_id(1, 5))), Ok(Some(log_id(1, 4)))] {
+            assert_eq!(check(response.clone()).unwrap(), response);
         }
         assert!(check(Err(wire::conflict(log_id(1, 6)))).is_ok());
         assert!(check(Err(wire::conflict(log_id(1, 5)))).is_err());

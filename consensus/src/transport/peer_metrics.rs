@@ -19,7 +19,7 @@ pub struct PeerMetrics {
     failures: Family<Labels, Counter>,
 }
 
-/// Counts as failed if it is dropped without an answer.
+/// Counts as failed if it is dropped without a response.
 pub struct TimedCall<'a> {
     metrics: &'a PeerMetrics,
     labels: Labels,

@@ -5,7 +5,7 @@ use tonic::Status;
 use trireme_primitives::member::MemberId;
 use trireme_storage::codec;
 
-/// The requests or the answers of a call that streams them.
+/// The requests or the responses of a call that streams them.
 pub type MessageStream<T> = BoxStream<'static, Result<T, Status>>;
 
 /// The protocols that TLS negotiates (ALPN). Masters up to 0.3.0 know only gRPC.
@@ -22,5 +22,5 @@ pub const CLUSTER_HEADER: &str = "trireme-cluster";
 pub const TARGET_HEADER: &str = "trireme-target";
 /// The target of a member that joins, which does not know yet which member has which address.
 pub const ANY_MEMBER: MemberId = MemberId(0);
-/// The data folder of the target, if the sender knows it: by mistake, an id may come back with another folder.
-pub const FOLDER_HEADER: &str = "trireme-folder";
+/// The data directory of the target, if the sender knows it: by mistake, an id may come back with another directory.
+pub const DIR_HEADER: &str = "trireme-folder";

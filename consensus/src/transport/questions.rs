@@ -1,7 +1,7 @@
 //! A call that a member makes all the time, as questions on a stream that stays open. A question then costs a few bytes, and no
 //! headers, stream and tasks of its own.
 //!
-//! Answers come in the order of the questions, so each question has its own answer, also one that nobody waits for any longer.
+//! Answers come in the order of the questions, so each question has its own response, also one that nobody waits for any longer.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -15,56 +15,56 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Code, Response, Status, Streaming};
 use trireme_primitives::member::MemberId;
 
-use super::channel::{Addressee, Channels, Client, Lane};
+use super::channel::{Addressee, Channels, Client, TrafficClass};
 use crate::raft::wire::proto::{ReadIndexRequest, ReadIndexResponse, VotedTermRequest, VotedTermResponse};
 
-/// How many questions to one member may wait for their answers. As many may wait to be sent; further ones fail at once.
+/// How many questions to one member may wait for their responses. As many may wait to be sent; further ones fail at once.
 pub const MAX_UNANSWERED: usize = 8;
 
 type CallResult<T> = Result<Response<T>, Status>;
 
 /// A request that the protocol takes both on a stream and as a call of its own.
 pub trait Question: Sized + Send + 'static {
-    type Answer: Send + 'static;
+    type Response: Send + 'static;
 
     fn open_stream(
         client: &mut Client,
         questions: UnboundedReceiverStream<Self>,
-    ) -> impl Future<Output = CallResult<Streaming<Self::Answer>>> + Send;
+    ) -> impl Future<Output = CallResult<Streaming<Self::Response>>> + Send;
 
-    fn call(self, client: &mut Client) -> impl Future<Output = CallResult<Self::Answer>> + Send;
+    fn call(self, client: &mut Client) -> impl Future<Output = CallResult<Self::Response>> + Send;
 }
 
 impl Question for ReadIndexRequest {
-    type Answer = ReadIndexResponse;
+    type Response = ReadIndexResponse;
 
-    async fn open_stream(client: &mut Client, questions: UnboundedReceiverStream<Self>) -> CallResult<Streaming<Self::Answer>> {
+    async fn open_stream(client: &mut Client, questions: UnboundedReceiverStream<Self>) -> CallResult<Streaming<Self::Response>> {
         client.read_index_stream(questions).await
     }
 
-    async fn call(self, client: &mut Client) -> CallResult<Self::Answer> {
+    async fn call(self, client: &mut Client) -> CallResult<Self::Response> {
         client.read_index(self).await
     }
 }
 
 impl Question for VotedTermRequest {
-    type Answer = VotedTermResponse;
+    type Response = VotedTermResponse;
 
-    async fn open_stream(client: &mut Client, questions: UnboundedReceiverStream<Self>) -> CallResult<Streaming<Self::Answer>> {
+    async fn open_stream(client: &mut Client, questions: UnboundedReceiverStream<Self>) -> CallResult<Streaming<Self::Response>> {
         client.voted_term_stream(questions).await
     }
 
-    async fn call(self, client: &mut Client) -> CallResult<Self::Answer> {
+    async fn call(self, client: &mut Client) -> CallResult<Self::Response> {
         client.voted_term(self).await
     }
 }
 
-type Caller<Q> = oneshot::Sender<Result<<Q as Question>::Answer, Status>>;
+type Caller<Q> = oneshot::Sender<Result<<Q as Question>::Response, Status>>;
 
 /// The task that asks one member. It ends when its stream breaks, or when this is dropped.
 struct Asker<Q: Question> {
     address: String,
-    folder: Option<u64>,
+    dir: Option<u64>,
     queue: mpsc::Sender<(Q, Caller<Q>)>,
 }
 
@@ -80,26 +80,26 @@ impl<Q: Question> Questions<Q> {
         Self { channels, askers: Arc::default() }
     }
 
-    /// The answer to a question that is sent after this call began. Needs the member's runtime.
+    /// The response to a question that is sent after this call began. Needs the member's runtime.
     ///
     /// # Errors
     /// When the stream cannot be opened or breaks, or too many questions are unanswered.
-    pub async fn ask(&self, addressee: Addressee<'_>, question: Q) -> Result<Q::Answer, Status> {
-        let (caller, answer) = oneshot::channel();
+    pub async fn ask(&self, addressee: Addressee<'_>, question: Q) -> Result<Q::Response, Status> {
+        let (caller, response) = oneshot::channel();
         self.queue_of(addressee).try_send((question, caller)).map_err(|_| Status::unavailable("the member is not responding"))?;
-        answer.await.unwrap_or_else(|_| Err(Status::unavailable("the stream to the member broke")))
+        response.await.unwrap_or_else(|_| Err(Status::unavailable("the stream to the member broke")))
     }
 
     fn queue_of(&self, addressee: Addressee<'_>) -> mpsc::Sender<(Q, Caller<Q>)> {
-        let Addressee { id, address, folder } = addressee;
+        let Addressee { id, address, dir } = addressee;
         let mut askers = self.askers.lock();
-        let is_usable = |asker: &&Asker<Q>| asker.address == address && asker.folder == folder && !asker.queue.is_closed();
+        let is_usable = |asker: &&Asker<Q>| asker.address == address && asker.dir == dir && !asker.queue.is_closed();
         if let Some(asker) = askers.get(&id).filter(is_usable) {
             return asker.queue.clone();
         }
         let (queue, waiting) = mpsc::channel(MAX_UNANSWERED);
-        tokio::spawn(ask_all(self.channels.client(addressee, Lane::Control), waiting));
-        askers.insert(id, Asker { address: address.to_owned(), folder, queue: queue.clone() });
+        tokio::spawn(ask_all(self.channels.client(addressee, TrafficClass::Control), waiting));
+        askers.insert(id, Asker { address: address.to_owned(), dir, queue: queue.clone() });
         queue
     }
 }
@@ -107,7 +107,7 @@ impl<Q: Question> Questions<Q> {
 async fn ask_all<Q: Question>(mut client: Client, mut waiting: mpsc::Receiver<(Q, Caller<Q>)>) {
     let (outgoing, questions) = mpsc::unbounded_channel();
     match Q::open_stream(&mut client, UnboundedReceiverStream::new(questions)).await {
-        Ok(answers) => ask_on_stream(outgoing, answers.into_inner(), waiting).await,
+        Ok(responses) => ask_on_stream(outgoing, responses.into_inner(), waiting).await,
         // Masters of 0.1.0 and 0.2.0 have no such streams.
         Err(status) if status.code() == Code::Unimplemented => ask_by_calls(client, waiting).await,
         Err(status) => {
@@ -122,7 +122,7 @@ async fn ask_all<Q: Question>(mut client: Client, mut waiting: mpsc::Receiver<(Q
 
 async fn ask_on_stream<Q: Question>(
     outgoing: mpsc::UnboundedSender<Q>,
-    mut answers: impl Stream<Item = Result<Q::Answer, Status>> + Unpin,
+    mut responses: impl Stream<Item = Result<Q::Response, Status>> + Unpin,
     mut waiting: mpsc::Receiver<(Q, Caller<Q>)>,
 ) {
     let mut unanswered = VecDeque::new();
@@ -135,10 +135,10 @@ async fn ask_on_stream<Q: Question>(
                 }
                 unanswered.push_back(caller);
             }
-            answer = answers.next() => {
-                let (Some(Ok(answer)), Some(caller)) = (answer, unanswered.pop_front()) else { return };
+            response = responses.next() => {
+                let (Some(Ok(response)), Some(caller)) = (response, unanswered.pop_front()) else { return };
                 // The caller may no longer wait.
-                let _ = caller.send(Ok(answer));
+                let _ = caller.send(Ok(response));
             }
         }
     }
@@ -147,10 +147,10 @@ async fn ask_on_stream<Q: Question>(
 /// Ends with the first failure, after which the member may run a newer version.
 async fn ask_by_calls<Q: Question>(mut client: Client, mut waiting: mpsc::Receiver<(Q, Caller<Q>)>) {
     while let Some((question, caller)) = waiting.recv().await {
-        let answer = question.call(&mut client).await.map(Response::into_inner);
-        let has_failed = answer.is_err();
+        let response = question.call(&mut client).await.map(Response::into_inner);
+        let has_failed = response.is_err();
         // The caller may no longer wait.
-        let _ = caller.send(answer);
+        let _ = caller.send(response);
         if has_failed {
             return;
         }
@@ -164,15 +164,15 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_late_answer_is_not_taken_for_that_of_a_later_question() {
+    async fn a_late_response_is_not_taken_for_that_of_a_later_question() {
         let (queue, waiting) = mpsc::channel(2 * MAX_UNANSWERED);
         let (outgoing, mut sent) = mpsc::unbounded_channel();
-        let (answer, answers) = mpsc::unbounded_channel();
-        tokio::spawn(ask_on_stream::<VotedTermRequest>(outgoing, UnboundedReceiverStream::new(answers), waiting));
+        let (response, responses) = mpsc::unbounded_channel();
+        tokio::spawn(ask_on_stream::<VotedTermRequest>(outgoing, UnboundedReceiverStream::new(responses), waiting));
         let ask = || {
-            let (caller, answer) = oneshot::channel();
+            let (caller, response) = oneshot::channel();
             queue.try_send((VotedTermRequest {}, caller)).unwrap();
-            answer
+            response
         };
         let settle = || tokio::time::sleep(std::time::Duration::from_secs(1));
 
@@ -181,13 +181,13 @@ mod tests {
         settle().await;
         assert_eq!(std::iter::from_fn(|| sent.try_recv().ok()).count(), MAX_UNANSWERED);
 
-        answer.send(Ok(VotedTermResponse { term: 1 })).unwrap();
+        response.send(Ok(VotedTermResponse { term: 1 })).unwrap();
         settle().await;
         assert!(sent.try_recv().is_ok() && (&mut callers[0]).now_or_never().is_none());
-        answer.send(Ok(VotedTermResponse { term: 2 })).unwrap();
+        response.send(Ok(VotedTermResponse { term: 2 })).unwrap();
         assert_eq!(callers.pop_front().unwrap().await.unwrap().unwrap().term, 2);
 
-        answer.send(Err(Status::unavailable("broken"))).unwrap();
+        response.send(Err(Status::unavailable("broken"))).unwrap();
         for caller in callers {
             assert!(caller.await.is_err());
         }

@@ -13,7 +13,7 @@ use tonic::{Code, Status};
 use trireme_primitives::member::MemberId;
 use trireme_storage::{codec, engine::EngineError, fail_point};
 
-use super::{answer_deadline::Unanswered, channel::Client, outgoing_snapshot::OutgoingSnapshot};
+use super::{channel::Client, outgoing_snapshot::OutgoingSnapshot, response_deadline::Unanswered};
 use crate::raft::{
     snapshot::{self, SnapshotData},
     types::{TypeConfig, Vote},
@@ -27,13 +27,13 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How long the receiver may take to install the snapshot, which it has verified before.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Sends a snapshot. The receiver may take `answer_timeout` for each chunk.
+/// Sends a snapshot. The receiver may take `response_timeout` for each chunk.
 pub async fn send(
     client: &Client,
     target: MemberId,
     vote: Vote,
     snapshot: SnapshotOf<TypeConfig, SnapshotData>,
-    answer_timeout: Duration,
+    response_timeout: Duration,
 ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
     let SnapshotData::Own(machine) = snapshot.snapshot else {
         return Err(NetworkError::from_string("a received snapshot cannot be sent").into());
@@ -57,7 +57,7 @@ pub async fn send(
 
     let mut progress = Progress::default();
     loop {
-        let status = match attempt(client, &begin, &source, answer_timeout, &mut progress).await {
+        let status = match attempt(client, &begin, &source, response_timeout, &mut progress).await {
             Ok(vote) => return Ok(SnapshotResponse::new(vote)),
             Err(status) => status,
         };
@@ -74,9 +74,9 @@ pub async fn send(
 }
 
 /// Preparing a snapshot reads the whole state twice. For a member that is down, the leader would do that again and again.
-pub async fn wait_until_answering(client: &Client, answer_timeout: Duration) {
+pub async fn wait_until_answering(client: &Client, response_timeout: Duration) {
     let mut client = client.clone();
-    while with_timeout(answer_timeout, client.status(StatusRequest {})).await.is_err() {
+    while with_timeout(response_timeout, client.status(StatusRequest {})).await.is_err() {
         tokio::time::sleep(RETRY_DELAY).await;
     }
 }
@@ -104,12 +104,12 @@ async fn attempt(
     client: &Client,
     begin: &BeginSnapshotRequest,
     source: &Arc<OutgoingSnapshot>,
-    answer_timeout: Duration,
+    response_timeout: Duration,
     progress: &mut Progress,
 ) -> Result<Vote, Status> {
     let mut client = client.clone();
     fail_point!("snapshot/send/before");
-    let begun = with_timeout(answer_timeout, client.begin_snapshot(begin.clone())).await?.into_inner();
+    let begun = with_timeout(response_timeout, client.begin_snapshot(begin.clone())).await?.into_inner();
     if let Some(higher) = begun.higher_vote {
         return Ok(higher.into());
     }
@@ -122,12 +122,12 @@ async fn attempt(
     let requested = unanswered.clone();
     let chunks = chunks(begin.id.clone(), source.clone(), begun.received).inspect(move |_| {
         // The connection asks for the next chunk only when the receiver has taken the earlier ones.
-        requested.record_answer();
+        requested.record_response();
         requested.record_sent();
     });
     tokio::select! {
         sent = client.send_snapshot(chunks) => sent?,
-        () = unanswered.overdue(answer_timeout) => return Err(Status::deadline_exceeded("the member does not accept chunks")),
+        () = unanswered.overdue(response_timeout) => return Err(Status::deadline_exceeded("the member does not accept chunks")),
     };
     fail_point!("snapshot/send/install");
     let install = InstallSnapshotRequest { vote: begin.vote, id: begin.id.clone() };

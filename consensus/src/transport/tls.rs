@@ -1,4 +1,4 @@
-//! Mutual TLS between members. A member's certificate must be signed by the cluster's authority and have the cluster's peer name
+//! Mutual TLS between members. A member's certificate must be signed by the cluster's CA and have the cluster's peer name
 //! and the group [`PEERS`], so that neither a master of another cluster nor a client of this cluster can act as a member.
 
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use super::protocol::{FRAMES, GRPC};
 /// The certificates of one member.
 #[derive(Clone)]
 pub struct PeerTls {
-    /// The certificate of the authority that signs every member's certificate, as PEM.
+    /// The certificate of the CA that signs every member's certificate, as PEM.
     pub ca_pem: String,
     /// This member's certificate, for servers and clients, with [`peer_dns_name`] among its DNS names, in the group [`PEERS`].
     pub credentials: Credentials,
@@ -74,7 +74,7 @@ impl TlsEnds {
         Ok(Self { server: Arc::new(server), grpc_client, frames_client, certificate, name })
     }
 
-    /// Uses the certificate of `tls` in new connections. The authority stays the same.
+    /// Uses the certificate of `tls` in new connections. The CA stays the same.
     pub fn replace(&self, tls: &PeerTls) -> Result<(), TlsError> {
         check_name(&tls.credentials, &self.name)?;
         self.certificate.replace(&tls.credentials).map_err(unusable)

@@ -5,7 +5,7 @@ use std::sync::mpsc::channel;
 use tokio::{runtime::Builder, time::timeout};
 use trireme_consensus::{Consensus, Limits};
 
-use crate::cluster::{Cluster, Disk, PATIENCE, read, test_timing, write};
+use crate::cluster::{Cluster, Disk, WAIT_TIMEOUT, read, test_timing, write};
 
 /// A group works, and can change its leader, which opens new connections, while other tasks and blocking work fill the process.
 #[test]
@@ -47,8 +47,8 @@ fn a_group_works_while_everything_else_in_the_process_is_blocked() {
         assert_eq!(cluster.leader().await.0, successor);
         for (member_id, member) in &cluster.members {
             let value = member_id.to_string();
-            timeout(PATIENCE, write(member, "key", &value)).await.expect("writes continue").unwrap();
-            assert_eq!(timeout(PATIENCE, read(member, "key")).await.expect("reads continue").unwrap(), Some(value));
+            timeout(WAIT_TIMEOUT, write(member, "key", &value)).await.expect("writes continue").unwrap();
+            assert_eq!(timeout(WAIT_TIMEOUT, read(member, "key")).await.expect("reads continue").unwrap(), Some(value));
         }
     });
     drop((release_task, release_work));

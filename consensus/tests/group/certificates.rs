@@ -8,16 +8,16 @@ use trireme_transport::{certificates::Credentials, identity::PEERS};
 
 use crate::cluster::{Cluster, converge, read, write};
 
-pub struct Authority {
+pub struct CertificateAuthority {
     issuer: CertifiedIssuer<'static, KeyPair>,
 }
 
-impl Authority {
+impl CertificateAuthority {
     pub fn new() -> Self {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        params.distinguished_name.push(DnType::CommonName, "test authority");
+        params.distinguished_name.push(DnType::CommonName, "test CA");
         let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
         Self { issuer }
     }
@@ -42,7 +42,7 @@ async fn members_use_new_certificates_without_a_restart() {
     let (leader, _) = cluster.leader().await;
     write(&cluster.members[&leader], "key", "before").await.unwrap();
     for member in cluster.members.values() {
-        let foreign = member.replace_keys(&cluster.authority.keys("somebody.else"));
+        let foreign = member.replace_keys(&cluster.ca.keys("somebody.else"));
         assert!(matches!(foreign, Err(TlsError::Name(_))), "{foreign:?}");
         let mut mixed = cluster.keys();
         mixed.credentials.key = cluster.keys().credentials.key;

@@ -21,14 +21,14 @@ use trireme_storage::{
 };
 use trireme_transport::tcp::Listener;
 
-use crate::{certificates::Authority, network::Links};
+use crate::{certificates::CertificateAuthority, network::Links};
 
 pub const CLUSTER: &str = "test";
 /// How long a test waits for something that should happen soon. The machine may be busy.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Every start of a member offers another id for its data folder.
-static NEXT_FOLDER: AtomicU64 = AtomicU64::new(1);
+/// Every start of a member offers another id for its data directory.
+static NEXT_DIR: AtomicU64 = AtomicU64::new(1);
 
 /// What remains of a member when its process ends.
 #[derive(Clone)]
@@ -44,7 +44,7 @@ impl Disk {
 }
 
 pub struct Cluster {
-    pub authority: Authority,
+    pub ca: CertificateAuthority,
     pub links: Links,
     /// The commands that members know, for those that do not know this version's.
     pub commands: BTreeMap<MemberId, Commands>,
@@ -78,7 +78,7 @@ impl Cluster {
     /// A group whose members have no disks yet, and do not run.
     pub fn new(bootstrap: Vec<(MemberId, Member)>, timing: Timing, limits: Limits) -> Self {
         Self {
-            authority: Authority::new(),
+            ca: CertificateAuthority::new(),
             links: Links::new(),
             commands: BTreeMap::new(),
             tie_breaker: None,
@@ -126,7 +126,7 @@ impl Cluster {
     }
 
     pub fn keys(&self) -> PeerTls {
-        self.authority.keys(&trireme_transport::certificates::peer_dns_name(CLUSTER))
+        self.ca.keys(&trireme_transport::certificates::peer_dns_name(CLUSTER))
     }
 
     pub fn config(&self, member_id: MemberId, listener: impl Into<Listener>) -> MasterConfig {
@@ -136,7 +136,7 @@ impl Cluster {
         let members = if self.bootstrap.iter().any(|(one, _)| *one == member_id) { self.bootstrap.clone() } else { Vec::new() };
         MasterConfig {
             member_id,
-            new_folder_id: NEXT_FOLDER.fetch_add(1, Ordering::Relaxed),
+            new_dir_id: NEXT_DIR.fetch_add(1, Ordering::Relaxed),
             name: format!("master-{member_id}"),
             zone: "zone-x".to_owned(),
             cluster_id: CLUSTER.to_owned(),
@@ -233,8 +233,8 @@ impl Cluster {
     /// Waits until all members are registered. Each registration is a change of the membership, and an entry.
     pub async fn wait_registered(&self) {
         eventually("all members are registered", || async {
-            let has_folder = |one: &GroupMember| one.member.folder.is_some();
-            let is_complete = |status: &MemberStatus| !status.members.is_empty() && status.members.iter().all(has_folder);
+            let has_dir = |one: &GroupMember| one.member.dir.is_some();
+            let is_complete = |status: &MemberStatus| !status.members.is_empty() && status.members.iter().all(has_dir);
             self.statuses().iter().all(is_complete).then_some(())
         })
         .await;
@@ -251,14 +251,14 @@ impl Cluster {
     }
 }
 
-/// Asks until there is an answer.
+/// Asks until there is a response.
 pub async fn eventually<T, F: Future<Output = Option<T>>>(what: &str, mut ask: impl FnMut() -> F) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
-        if let Some(answer) = ask().await {
-            return answer;
+        if let Some(response) = ask().await {
+            return response;
         }
-        assert!(Instant::now() < deadline, "not within {PATIENCE:?}: {what}");
+        assert!(Instant::now() < deadline, "not within {WAIT_TIMEOUT:?}: {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -274,7 +274,7 @@ pub async fn write(
     value: impl Into<String>,
 ) -> Result<TransactionResult, StoreError> {
     let transaction = put(key, value);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         match member.transact(transaction.clone()).await {
             Err(StoreError::Unavailable(_) | StoreError::Unknown(_)) if Instant::now() < deadline => {}

@@ -11,7 +11,7 @@ use trireme_storage::{
     store::{Store, StoreError},
 };
 
-use crate::cluster::{Cluster, Disk, PATIENCE, converge, eventually, id, put, read, test_timing, write};
+use crate::cluster::{Cluster, Disk, WAIT_TIMEOUT, converge, eventually, id, put, read, test_timing, write};
 
 const NEVER: Duration = Duration::from_secs(3600);
 
@@ -77,7 +77,7 @@ async fn a_member_with_other_data_is_found_by_its_hash() {
     write(&cluster.members[&leader], "key", "another value").await.unwrap();
     wait_for_divergence(&cluster, odd).await;
     let ended = async { while watch.next().await.is_ok() {} };
-    tokio::time::timeout(PATIENCE, ended).await.expect("its watches end");
+    tokio::time::timeout(WAIT_TIMEOUT, ended).await.expect("its watches end");
     check_isolated(&cluster, odd, "key").await;
 
     // It does not forget the divergence, although its next hashes may be equal.

@@ -14,7 +14,7 @@ use trireme_consensus::{Consensus, Limits, Role, Timing};
 use trireme_primitives::member::MemberId;
 use trireme_storage::store::{Store, StoreError};
 
-use crate::cluster::{Cluster, Disk, PATIENCE, converge, eventually, put, read, read_stale, test_timing, write};
+use crate::cluster::{Cluster, Disk, WAIT_TIMEOUT, converge, eventually, put, read, read_stale, test_timing, write};
 
 /// Writes until `stop` is set, and records the acknowledged writes.
 async fn write_until_stopped(
@@ -127,7 +127,7 @@ async fn a_leader_without_a_quorum_steps_down_and_serves_no_stale_reads() {
     assert!(matches!(barrier, Err(StoreError::Unavailable(_))), "{barrier:?}");
     let refused = cluster.members[&old].transact(put("lost", "value")).await;
     assert!(matches!(refused, Err(StoreError::Unavailable(_) | StoreError::Unknown(_))), "{refused:?}");
-    assert!(started.elapsed() < PATIENCE, "a request without a quorum fails in bounded time");
+    assert!(started.elapsed() < WAIT_TIMEOUT, "a request without a quorum fails in bounded time");
     eventually("the loss is announced", || async {
         (cluster.members[&old].leadership().borrow().role != Role::Leader).then_some(())
     })
@@ -153,7 +153,7 @@ async fn requests_do_not_wait_for_an_isolated_leader() {
     write(follower, "key", "before").await.unwrap();
     cluster.links.isolate(leader, &cluster.ids());
     let requests = async { tokio::join!(follower.transact(put("key", "lost")), read(follower, "key")) };
-    let (written, read) = timeout(PATIENCE, requests).await.expect("the requests end when there is another leader");
+    let (written, read) = timeout(WAIT_TIMEOUT, requests).await.expect("the requests end when there is another leader");
     assert!(matches!(written, Err(StoreError::Unknown(_))), "only the old leader knows: {written:?}");
     assert_eq!(read, Ok(Some("before".to_owned())));
     // A silent leader gets no proposals, so the outcome of later writes is known.

@@ -12,7 +12,7 @@ use trireme_storage::{
     store::{Leases, Store, StoreError},
 };
 
-use crate::cluster::{Cluster, Disk, PATIENCE, converge, eventually, id, put, read, test_timing, write};
+use crate::cluster::{Cluster, Disk, WAIT_TIMEOUT, converge, eventually, id, put, read, test_timing, write};
 
 /// A group, and the engines of its members' logs.
 struct Group {
@@ -33,7 +33,7 @@ impl Group {
         eventually("all members have registered", || async {
             let statuses: Vec<_> = cluster.members.values().map(|member| member.status()).collect();
             let mut records = statuses.iter().flat_map(|status| &status.members);
-            records.all(|record| record.member.folder.is_some()).then_some(())
+            records.all(|record| record.member.dir.is_some()).then_some(())
         })
         .await;
         Self { cluster, logs }
@@ -55,7 +55,7 @@ impl Group {
     /// Checks that every member reads the last write.
     async fn check_reads(&self, expected: &str) {
         for member in self.cluster.members.values() {
-            let read = timeout(PATIENCE, read(member, "key")).await.expect("reads continue");
+            let read = timeout(WAIT_TIMEOUT, read(member, "key")).await.expect("reads continue");
             assert_eq!(read.unwrap().as_deref(), Some(expected));
         }
     }

@@ -18,7 +18,7 @@ use trireme_storage::{
     log::RaftLog,
 };
 
-use crate::cluster::{Cluster, Disk, PATIENCE, converge, eventually, test_timing, write};
+use crate::cluster::{Cluster, Disk, WAIT_TIMEOUT, converge, eventually, test_timing, write};
 
 #[derive(Default)]
 struct HangingDisk {
@@ -117,7 +117,7 @@ impl Drop for HangingCheckpoint {
 /// While a leader waits for a member, it keeps what it sends there: the log, and the tables of a snapshot.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_does_not_wait_for_a_member_whose_disk_hangs() {
-    let timing = Timing { answer_timeout: Duration::from_millis(300), ..test_timing() };
+    let timing = Timing { response_timeout: Duration::from_millis(300), ..test_timing() };
     let limits = Limits { snapshot_entries: 20, kept_entries: 10, ..Limits::default() };
     let disks = Mutex::new(BTreeMap::new());
     let cluster = Cluster::start_with(3, timing, limits, |member_id| {
@@ -146,7 +146,7 @@ async fn a_leader_does_not_wait_for_a_member_whose_disk_hangs() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_snapshot_is_enough_for_a_member_that_is_slow_to_take_it() {
-    let timing = Timing { answer_timeout: PATIENCE, ..test_timing() };
+    let timing = Timing { response_timeout: WAIT_TIMEOUT, ..test_timing() };
     let limits = Limits { snapshot_entries: 20, kept_entries: 10, ..Limits::default() };
     let states = Mutex::new(BTreeMap::new());
     let mut cluster = Cluster::start_with(3, timing, limits, |member_id| {
@@ -205,7 +205,7 @@ async fn a_leader_goes_on_while_it_deletes_a_snapshot_that_it_has_sent() {
     deletions.set_hanging(true);
     cluster.restart(behind).await.unwrap();
     eventually("the deletion has begun", || async { (deletions.begun.load(Ordering::Relaxed) > 0).then_some(()) }).await;
-    let written = tokio::time::timeout(PATIENCE, write(&cluster.members[&leader], "key", "later")).await;
+    let written = tokio::time::timeout(WAIT_TIMEOUT, write(&cluster.members[&leader], "key", "later")).await;
     written.expect("the leader answers").unwrap();
     converge(&cluster).await;
     deletions.set_hanging(false);

@@ -1,4 +1,4 @@
-//! Registration: members that join, that were removed, and that come back with another data folder.
+//! Registration: members that join, that were removed, and that come back with another data directory.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use tokio::net::TcpListener;
 use trireme_consensus::{Consensus, ConsensusError, Limits, Member, Refusal, Role};
 use trireme_storage::store::Store;
 
-use crate::cluster::{Cluster, Disk, PATIENCE, converge, eventually, id, put, read, test_timing, write};
+use crate::cluster::{Cluster, Disk, WAIT_TIMEOUT, converge, eventually, id, put, read, test_timing, write};
 
 async fn start_one() -> Cluster {
     Cluster::start_with(1, test_timing(), Limits::default(), |_| Disk::in_memory()).await
@@ -39,7 +39,7 @@ async fn an_emptied_member_that_joined_later_forms_no_majority_with_a_lagging_on
     assert_eq!(cluster.members[&wiped].leadership_now().leading(), None);
 
     cluster.restart(first).await.unwrap();
-    let removal = eventually("the emptied folder is recognised", || async { cluster.members[&wiped].removal() }).await;
+    let removal = eventually("the emptied directory is recognised", || async { cluster.members[&wiped].removal() }).await;
     assert!(matches!(removal, ConsensusError::LostData(lost) if lost == wiped), "{removal:?}");
     cluster.leader_among(&[first, lagging]).await;
     for member in [first, lagging] {
@@ -92,7 +92,7 @@ async fn masters_with_another_initial_list_do_not_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_group_records_the_folder_of_every_member() {
+async fn the_group_records_the_directory_of_every_member() {
     let mut cluster = Cluster::start().await;
     let new = id(9);
     let member = cluster.start_new(new).await;
@@ -101,12 +101,10 @@ async fn the_group_records_the_folder_of_every_member() {
     assert!(cluster.members[&new].removal().is_none());
     cluster.members[&leader].add_learner(new, member).await.unwrap();
     cluster.members[&new].wait_until_admitted().await.unwrap();
-    eventually("all folders, names and zones are recorded", || async {
+    eventually("all directories, names and zones are recorded", || async {
         let is_registered = |status: trireme_consensus::MemberStatus| {
             let complete = |one: &trireme_consensus::GroupMember| {
-                one.member.folder.is_some()
-                    && one.member.zone == "zone-x"
-                    && one.member.name == format!("master-{}", one.member_id)
+                one.member.dir.is_some() && one.member.zone == "zone-x" && one.member.name == format!("master-{}", one.member_id)
             };
             status.members.len() == 4 && status.members.iter().all(complete)
         };
@@ -114,10 +112,10 @@ async fn the_group_records_the_folder_of_every_member() {
     })
     .await;
     let members = cluster.members[&leader].status().members;
-    let mut folders: Vec<_> = members.iter().map(|one| one.member.folder).collect();
-    folders.sort_unstable();
-    folders.dedup();
-    assert_eq!(folders.len(), 4, "every folder has another id");
+    let mut dirs: Vec<_> = members.iter().map(|one| one.member.dir).collect();
+    dirs.sort_unstable();
+    dirs.dedup();
+    assert_eq!(dirs.len(), 4, "every directory has another id");
     cluster.shutdown().await;
 }
 
@@ -164,7 +162,7 @@ async fn a_member_that_was_removed_while_it_was_down_ends_without_an_election() 
     assert!(removal.to_string().contains("was removed from the cluster"), "{removal}");
     eventually("it ends", || async { (cluster.members[&removed].leadership_now().role == Role::Stopped).then_some(()) }).await;
     cluster.kill(removed).await;
-    // Its data folder records the removal, so it needs no other member to know.
+    // Its data directory records the removal, so it needs no other member to know.
     let again = cluster.restart(removed).await;
     assert!(matches!(again, Err(ConsensusError::Removed(one)) if one == removed), "{again:?}");
     assert_eq!(cluster.leader().await, (leader, term), "an election was needed");
@@ -217,7 +215,7 @@ async fn grow_and_empty_the_first_member() -> Cluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_emptied_first_member_forms_no_second_group_beside_the_running_one() {
     let mut cluster = grow_and_empty_the_first_member().await;
-    cluster.timing.bootstrap_delay = PATIENCE;
+    cluster.timing.bootstrap_delay = WAIT_TIMEOUT;
     let refused = cluster.restart(id(1)).await;
     assert!(matches!(refused, Err(ConsensusError::LostData(lost)) if lost == id(1)), "{refused:?}");
     cluster.shutdown().await;
@@ -246,7 +244,7 @@ async fn an_emptied_first_member_ends_its_second_group_when_the_real_one_returns
 /// The second group has grown, so it does not end by itself, and its log is the longer one. Its leader has the id and the address
 /// of the leader that the real members remember.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_real_member_takes_no_answer_from_a_second_group() {
+async fn a_real_member_takes_no_response_from_a_second_group() {
     let mut cluster = grow_and_empty_the_first_member().await;
     let real = [id(7), id(8)];
     for member in real {

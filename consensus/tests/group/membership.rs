@@ -128,7 +128,7 @@ async fn a_change_that_would_lose_the_quorum_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_with_an_emptied_folder_must_not_vote_under_its_old_id() {
+async fn a_member_with_an_emptied_directory_must_not_vote_under_its_old_id() {
     let mut cluster = Cluster::start().await;
     let (leader, _) = cluster.leader().await;
     write(&cluster.members[&leader], "key", "value").await.unwrap();
@@ -220,13 +220,13 @@ async fn writes_through_a_follower_continue_while_the_leadership_moves() {
     let member = cluster.members[&writer].clone();
     let stop = tokio_util::sync::CancellationToken::new();
     let load: Vec<_> = (0..16)
-        .map(|lane| {
+        .map(|class| {
             let (member, stop) = (member.clone(), stop.clone());
             tokio::spawn(async move {
                 let (mut written, mut slowest) = (0, std::time::Duration::ZERO);
                 while !stop.is_cancelled() {
                     let started = tokio::time::Instant::now();
-                    write(&member, format!("lane/{lane}"), format!("{written}")).await.unwrap();
+                    write(&member, format!("lane/{class}"), format!("{written}")).await.unwrap();
                     slowest = slowest.max(started.elapsed());
                     written += 1;
                 }
@@ -241,11 +241,11 @@ async fn writes_through_a_follower_continue_while_the_leadership_moves() {
         cluster.leader().await;
     }
     stop.cancel();
-    for (lane, result) in futures::future::join_all(load).await.into_iter().enumerate() {
+    for (class, result) in futures::future::join_all(load).await.into_iter().enumerate() {
         let (written, slowest) = result.unwrap();
         // A proposal that is sent to the wrong member is refused until the request times out after 5 s.
-        assert!(slowest < std::time::Duration::from_secs(4), "lane {lane} waited {slowest:?} for one of {written} writes");
-        assert_eq!(read(&member, &format!("lane/{lane}")).await.unwrap(), Some(format!("{}", written - 1)));
+        assert!(slowest < std::time::Duration::from_secs(4), "lane {class} waited {slowest:?} for one of {written} writes");
+        assert_eq!(read(&member, &format!("lane/{class}")).await.unwrap(), Some(format!("{}", written - 1)));
     }
     cluster.shutdown().await;
 }

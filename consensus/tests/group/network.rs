@@ -99,7 +99,7 @@ impl Dialer for LinkDialer {
     async fn dial(&self, target: MemberId, address: &str) -> io::Result<Box<dyn PeerStream>> {
         self.links.attempts.lock().unwrap().entry(target).or_default().push(address.to_owned());
         let mut cut = self.links.cut.subscribe();
-        // Connecting over a cut link hangs, like a SYN without an answer.
+        // Connecting over a cut link hangs, like a SYN without a response.
         wait_open(&mut cut, (self.from, target, Way::Out)).await;
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;

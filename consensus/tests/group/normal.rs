@@ -181,19 +181,19 @@ async fn answers_http2_preface(address: &str, keys: &PeerTls) -> bool {
 async fn other_clients_clusters_and_members_are_refused() {
     let mut cluster = Cluster::start_with(1, test_timing(), Limits::default(), |_| Disk::in_memory()).await;
     cluster.leader().await;
-    // A member does not start with a client's certificate from the same authority.
+    // A member does not start with a client's certificate from the same CA.
     cluster.disks.insert(id(9), Disk::in_memory());
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut config = cluster.config(id(9), listener);
-    config.tls = cluster.authority.keys("admin.trireme.internal");
+    config.tls = cluster.ca.keys("admin.trireme.internal");
     assert!(matches!(Consensus::start(config).await.map(|_| ()), Err(ConsensusError::Tls(_))));
     // A member closes a connection with such a certificate before it serves a byte.
     let address = cluster.bootstrap[0].1.address.clone();
     for (dns_name, is_peer) in [("admin.trireme.internal", false), ("test.peers.trireme.internal", true)] {
-        let answered = answers_http2_preface(&address, &cluster.authority.keys(dns_name)).await;
+        let answered = answers_http2_preface(&address, &cluster.ca.keys(dns_name)).await;
         assert_eq!(answered, is_peer, "{dns_name}");
     }
-    // The data folder of another cluster, or of another member, is refused.
+    // The data directory of another cluster, or of another member, is refused.
     let only = id(1);
     cluster.kill(only).await;
     for (cluster_id, member_id) in [("other", only), ("test", id(5))] {
@@ -202,7 +202,7 @@ async fn other_clients_clusters_and_members_are_refused() {
         let mut config = cluster.config(member_id, listener);
         config.cluster_id = cluster_id.to_owned();
         config.members = Vec::new();
-        config.tls = cluster.authority.keys(&trireme_transport::certificates::peer_dns_name(cluster_id));
+        config.tls = cluster.ca.keys(&trireme_transport::certificates::peer_dns_name(cluster_id));
         let refused = Consensus::start(config).await.map(|_| ());
         assert!(matches!(refused, Err(ConsensusError::OtherCluster { .. } | ConsensusError::OtherMember { .. })), "{refused:?}");
     }

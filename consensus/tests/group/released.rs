@@ -1,10 +1,10 @@
-//! Data folders and snapshots that released binaries wrote. `tests/released/record.sh` made them, and says what they contain.
+//! Data directories and snapshots that released binaries wrote. `tests/released/record.sh` made them, and says what they contain.
 
 use std::{fs, process::Command, sync::Arc};
 
 use tempfile::TempDir;
 use tokio::net::TcpListener;
-use trireme_consensus::{Consensus, LOG_FOLDER, Limits, MasterConfig, Member, Restore, STATE_FOLDER, restore};
+use trireme_consensus::{Consensus, LOG_DIR, Limits, MasterConfig, Member, Restore, STATE_DIR, restore};
 use trireme_primitives::member::MemberId;
 use trireme_storage::{
     engine::{
@@ -25,10 +25,10 @@ struct Fixture(TempDir);
 
 impl Fixture {
     fn unpack(release: &str) -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let archive = std::env::current_dir().unwrap().join(format!("tests/released/{release}.tar.gz"));
-        assert!(Command::new("tar").arg("-xzf").arg(archive).current_dir(&folder).status().unwrap().success());
-        Self(folder)
+        assert!(Command::new("tar").arg("-xzf").arg(archive).current_dir(&dir).status().unwrap().success());
+        Self(dir)
     }
 
     fn text(&self, name: &str) -> String {
@@ -36,8 +36,8 @@ impl Fixture {
     }
 
     fn disk(&self) -> Disk {
-        let log = SegmentEngine::open(self.0.path().join(LOG_FOLDER)).unwrap();
-        let state = RocksEngine::open(self.0.path().join(STATE_FOLDER), RocksOptions::for_state()).unwrap();
+        let log = SegmentEngine::open(self.0.path().join(LOG_DIR)).unwrap();
+        let state = RocksEngine::open(self.0.path().join(STATE_DIR), RocksOptions::for_state()).unwrap();
         Disk { log: Arc::new(log), state: Arc::new(state) }
     }
 
@@ -53,7 +53,7 @@ impl Fixture {
             member_id: self.member_id(),
             name: NAME.to_owned(),
             members: vec![(self.member_id(), member_at(&listener))],
-            tls: cluster.authority.keys(&peer_dns_name(&cluster_id)),
+            tls: cluster.ca.keys(&peer_dns_name(&cluster_id)),
             cluster_id,
             ..cluster.config(id(1), listener)
         };
@@ -91,7 +91,7 @@ fn assert_keeps_its_lease(member: &Consensus, keys: &[KeyValue]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn released_data_folders_open_with_every_key_at_its_revision() {
+async fn released_data_directories_open_with_every_key_at_its_revision() {
     for release in RELEASES {
         let fixture = Fixture::unpack(release);
         let revision = Revision(fixture.text("revision").parse().unwrap());

@@ -16,21 +16,21 @@ use trireme_storage::{
 
 use crate::cluster::{Cluster, Disk, converge, eventually, id, read, test_timing, write};
 
-fn on_disk(folder: &Path, member_id: MemberId) -> Disk {
-    open_disk(folder, member_id).unwrap()
+fn on_disk(dir: &Path, member_id: MemberId) -> Disk {
+    open_disk(dir, member_id).unwrap()
 }
 
-fn open_disk(folder: &Path, member_id: MemberId) -> Result<Disk, EngineError> {
-    let log = SegmentEngine::open(folder.join(format!("{member_id}-log")))?;
-    let state = RocksEngine::open(folder.join(format!("{member_id}-state")), RocksOptions::for_state())?;
+fn open_disk(dir: &Path, member_id: MemberId) -> Result<Disk, EngineError> {
+    let log = SegmentEngine::open(dir.join(format!("{member_id}-log")))?;
+    let state = RocksEngine::open(dir.join(format!("{member_id}-state")), RocksOptions::for_state())?;
     Ok(Disk { log: Arc::new(log), state: Arc::new(state) })
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_members_restart_from_rocksdb_with_everything_acknowledged() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let limits = Limits { snapshot_entries: 50, kept_entries: 10, ..Limits::default() };
-    let mut cluster = Cluster::start_with(3, test_timing(), limits, |id| on_disk(folder.path(), id)).await;
+    let mut cluster = Cluster::start_with(3, test_timing(), limits, |id| on_disk(dir.path(), id)).await;
     for round in 0..3 {
         let (leader, _) = cluster.leader().await;
         for number in 0..60 {
@@ -44,7 +44,7 @@ async fn all_members_restart_from_rocksdb_with_everything_acknowledged() {
         cluster.disks.clear();
         for one in &ids {
             // Tasks of a stopped member can hold its engines for a moment.
-            let disk = eventually("the engines are closed", || async { open_disk(folder.path(), *one).ok() }).await;
+            let disk = eventually("the engines are closed", || async { open_disk(dir.path(), *one).ok() }).await;
             cluster.disks.insert(*one, disk);
             cluster.restart(*one).await.unwrap();
         }

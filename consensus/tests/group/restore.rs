@@ -12,7 +12,7 @@ use trireme_storage::{
 };
 
 use crate::{
-    certificates::Authority,
+    certificates::CertificateAuthority,
     cluster::{CLUSTER, Cluster, Disk, converge, eventually, id, read, test_timing, write},
     network::Links,
 };
@@ -28,8 +28,8 @@ async fn snapshot(keys: usize) -> Vec<u8> {
     member.grant_lease(trireme_storage::model::LeaseId(77), 3600).await.unwrap();
     let mut snapshot = PortableSnapshot::new(member.state_machine().begin_snapshot().unwrap()).unwrap();
     let mut bytes = Vec::new();
-    while let Some(piece) = snapshot.read(1 << 16).unwrap() {
-        bytes.extend_from_slice(&piece);
+    while let Some(chunk) = snapshot.read(1 << 16).unwrap() {
+        bytes.extend_from_slice(&chunk);
     }
     cluster.shutdown().await;
     bytes
@@ -38,7 +38,7 @@ async fn snapshot(keys: usize) -> Vec<u8> {
 /// Members that are restored from one of `snapshots` each and do not run yet, and their listeners.
 async fn restored(snapshots: &[&[u8]]) -> (Cluster, Vec<(MemberId, TcpListener)>) {
     let mut cluster = Cluster {
-        authority: Authority::new(),
+        ca: CertificateAuthority::new(),
         links: Links::new(),
         commands: BTreeMap::new(),
         tie_breaker: None,

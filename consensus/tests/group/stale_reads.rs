@@ -12,7 +12,7 @@ use crate::{
 
 /// Answers from before the election reach the old leader while it asks for a confirmation that it leads. They confirm nothing.
 #[tokio::test(flavor = "multi_thread")]
-async fn late_answers_do_not_confirm_a_deposed_leader() {
+async fn late_responses_do_not_confirm_a_deposed_leader() {
     let timing = Timing { keep_alive_timeout: Duration::from_secs(20), request_timeout: Duration::from_secs(2), ..test_timing() };
     let cluster = Cluster::start_with(3, timing, Limits::default(), |_| Disk::in_memory()).await;
     cluster.wait_registered().await;
@@ -21,7 +21,7 @@ async fn late_answers_do_not_confirm_a_deposed_leader() {
     let deposed = cluster.members[&old].clone();
     write(&deposed, "key", "old").await.unwrap();
 
-    // The others have an entry of the old leader, but their answers do not reach it.
+    // The others have an entry of the old leader, but their responses do not reach it.
     let before = deposed.status().last_log;
     others.iter().for_each(|other| cluster.links.hold(old, *other, Way::Back));
     let member = deposed.clone();
@@ -42,15 +42,15 @@ async fn late_answers_do_not_confirm_a_deposed_leader() {
     let member = deposed.clone();
     let reading = tokio::spawn(async move { read(&member, "key").await });
     tokio::time::sleep(Duration::from_millis(50)).await;
-    // With the first late answer, the old leader commits the entry and sends the commit. The second one could pass for the answer
-    // to that.
+    // With the first late response, the old leader commits the entry and sends the commit. The second one could pass for the
+    // response to that.
     cluster.links.release(old, others[0], Way::Back);
     eventually("the old leader commits the entry", || async { (deposed.status().committed > before).then_some(()) }).await;
     tokio::time::sleep(Duration::from_millis(50)).await;
     cluster.links.release(old, others[1], Way::Back);
     let found = reading.await.unwrap();
     assert!(found.as_ref().is_err() || found.as_ref().is_ok_and(|value| value.as_deref() == Some("new")), "stale: {found:?}");
-    // The late answers have arrived.
+    // The late responses have arrived.
     unanswered.await.unwrap().unwrap();
 
     cluster.links.heal();

@@ -41,7 +41,7 @@ use crate::{
     runtime::{
         Connection, ContainerConfig, ContainerLocation, ContainerResources, ContainerStatus, ExecOutput, Image, ImageFailure,
         PodIdentity, PodResources, Process, RegistryCredentials, Runtime, RuntimeError, RuntimeEvent, RuntimeFeatures,
-        RuntimeVersion, SandboxConfig, SandboxStatus, StorageFolders, StreamOptions,
+        RuntimeVersion, SandboxConfig, SandboxStatus, StorageDirs, StreamOptions,
     },
     usage::TreeUsage,
 };
@@ -101,7 +101,7 @@ impl CriRuntime {
 
     async fn fetch_cgroup_driver(&self) -> Result<CgroupDriver, RuntimeError> {
         match self.runtime().runtime_config(with_timeout(api::RuntimeConfigRequest {}, REQUEST_TIMEOUT)).await {
-            Ok(answer) => Ok(match answer.into_inner().linux.map(|linux| linux.cgroup_driver()) {
+            Ok(response) => Ok(match response.into_inner().linux.map(|linux| linux.cgroup_driver()) {
                 Some(api::CgroupDriver::Systemd) => CgroupDriver::Systemd,
                 Some(api::CgroupDriver::Cgroupfs) | None => CgroupDriver::Cgroupfs,
             }),
@@ -114,8 +114,8 @@ impl CriRuntime {
     }
 
     async fn status(&self) -> Result<api::StatusResponse, RuntimeError> {
-        let answer = self.runtime().status(with_timeout(api::StatusRequest { verbose: false }, REQUEST_TIMEOUT)).await;
-        Ok(answer.map_err(failed("status", REQUEST_TIMEOUT))?.into_inner())
+        let response = self.runtime().status(with_timeout(api::StatusRequest { verbose: false }, REQUEST_TIMEOUT)).await;
+        Ok(response.map_err(failed("status", REQUEST_TIMEOUT))?.into_inner())
     }
 
     fn sandbox_config(&self, config: &SandboxConfig) -> api::PodSandboxConfig {
@@ -133,13 +133,14 @@ impl CriRuntime {
     async fn sandboxes(&self, pod: Option<&PodIdentity>) -> Result<Vec<SandboxStatus>, RuntimeError> {
         let filter = api::PodSandboxFilter { label_selector: convert::selector(&self.owner, pod), ..Default::default() };
         let mut runtime = self.runtime();
-        let answer = runtime.list_pod_sandbox(with_timeout(api::ListPodSandboxRequest { filter: Some(filter) }, REQUEST_TIMEOUT));
-        let items = answer.await.map_err(failed("sandboxes", REQUEST_TIMEOUT))?.into_inner().items;
+        let response =
+            runtime.list_pod_sandbox(with_timeout(api::ListPodSandboxRequest { filter: Some(filter) }, REQUEST_TIMEOUT));
+        let items = response.await.map_err(failed("sandboxes", REQUEST_TIMEOUT))?.into_inner().items;
         let mut sandboxes = Vec::new();
         for item in items {
             let request = api::PodSandboxStatusRequest { pod_sandbox_id: item.id, verbose: false };
             match self.runtime().pod_sandbox_status(with_timeout(request, REQUEST_TIMEOUT)).await {
-                Ok(answer) => sandboxes.extend(answer.into_inner().status.and_then(convert::sandbox_status)),
+                Ok(response) => sandboxes.extend(response.into_inner().status.and_then(convert::sandbox_status)),
                 Err(status) if status.code() == Code::NotFound => {}
                 Err(status) => return Err(failed("sandbox", REQUEST_TIMEOUT)(status)),
             }
@@ -159,8 +160,8 @@ impl CriRuntime {
         for item in items {
             let request = api::ContainerStatusRequest { container_id: item.id, verbose: false };
             match self.runtime().container_status(with_timeout(request, REQUEST_TIMEOUT)).await {
-                Ok(answer) => {
-                    let status = answer.into_inner().status;
+                Ok(response) => {
+                    let status = response.into_inner().status;
                     containers.extend(status.and_then(|status| convert::container_status(item.pod_sandbox_id, status)));
                 }
                 Err(status) if status.code() == Code::NotFound => {}
@@ -171,8 +172,8 @@ impl CriRuntime {
     }
 
     async fn import(&self, file: &Path, flags: &[&str]) -> Result<(), RuntimeError> {
-        // If the archive has the same name, that replaces the index, and containerd may collect the index while ctr unpacks it. So the
-        // first container unpacks the image.
+        // If the archive has the same name, that replaces the index, and containerd may collect the index while ctr unpacks it.
+        // So the first container unpacks the image.
         let output = Command::new("ctr")
             .arg("--address")
             .arg(&self.socket)
@@ -206,9 +207,9 @@ impl CriRuntime {
 
     async fn image_status(&self, name: &str) -> Result<Option<api::Image>, RuntimeError> {
         let request = api::ImageStatusRequest { image: Some(image_spec(name)), verbose: false };
-        let answer =
+        let response =
             self.images().image_status(with_timeout(request, REQUEST_TIMEOUT)).await.map_err(failed("image", REQUEST_TIMEOUT))?;
-        Ok(answer.into_inner().image)
+        Ok(response.into_inner().image)
     }
 }
 
@@ -216,13 +217,13 @@ impl CriRuntime {
 impl Runtime for CriRuntime {
     async fn version(&self) -> Result<RuntimeVersion, RuntimeError> {
         let request = api::VersionRequest { version: "v1".to_owned() };
-        let answer = self
+        let response = self
             .runtime()
             .version(with_timeout(request, REQUEST_TIMEOUT))
             .await
             .map_err(failed("version", REQUEST_TIMEOUT))?
             .into_inner();
-        Ok(RuntimeVersion { name: answer.runtime_name, version: answer.runtime_version })
+        Ok(RuntimeVersion { name: response.runtime_name, version: response.runtime_version })
     }
 
     async fn features(&self) -> Result<RuntimeFeatures, RuntimeError> {
@@ -251,12 +252,12 @@ impl Runtime for CriRuntime {
             config: Some(self.sandbox_config(config)),
             runtime_handler: config.runtime_handler.clone(),
         };
-        let answer = self
+        let response = self
             .runtime()
             .run_pod_sandbox(with_timeout(request, CHANGE_TIMEOUT))
             .await
             .map_err(failed("sandbox", CHANGE_TIMEOUT))?;
-        Ok(answer.into_inner().pod_sandbox_id)
+        Ok(response.into_inner().pod_sandbox_id)
     }
 
     async fn stop_sandbox(&self, id: &str) -> Result<(), RuntimeError> {
@@ -294,12 +295,12 @@ impl Runtime for CriRuntime {
             config: Some(config),
             sandbox_config: Some(self.sandbox_config(sandbox)),
         };
-        let answer = self
+        let response = self
             .runtime()
             .create_container(with_timeout(request, CHANGE_TIMEOUT))
             .await
             .map_err(failed("container", CHANGE_TIMEOUT))?;
-        Ok(answer.into_inner().container_id)
+        Ok(response.into_inner().container_id)
     }
 
     async fn start_container(&self, id: &str) -> Result<(), RuntimeError> {
@@ -367,9 +368,9 @@ impl Runtime for CriRuntime {
         let seconds = i64::try_from(timeout.as_millis().div_ceil(1000)).unwrap_or(i64::MAX);
         let request = api::ExecSyncRequest { container_id: id.to_owned(), cmd: command.to_vec(), timeout: seconds };
         match self.runtime().exec_sync(with_timeout(request, timeout.saturating_add(REQUEST_TIMEOUT))).await {
-            Ok(answer) => {
-                let answer = answer.into_inner();
-                Ok(ExecOutput { exit_code: answer.exit_code, stdout: answer.stdout, stderr: answer.stderr })
+            Ok(response) => {
+                let response = response.into_inner();
+                Ok(ExecOutput { exit_code: response.exit_code, stdout: response.stdout, stderr: response.stderr })
             }
             Err(status) if status.code() == Code::DeadlineExceeded || status.message().contains("timeout") => {
                 Err(RuntimeError::Timeout("the command", timeout))
@@ -393,8 +394,8 @@ impl Runtime for CriRuntime {
 
     async fn list_images(&self) -> Result<Vec<Image>, RuntimeError> {
         let mut images = self.images();
-        let answer = images.list_images(with_timeout(api::ListImagesRequest { filter: None }, REQUEST_TIMEOUT));
-        let images = answer.await.map_err(failed("images", REQUEST_TIMEOUT))?.into_inner().images;
+        let response = images.list_images(with_timeout(api::ListImagesRequest { filter: None }, REQUEST_TIMEOUT));
+        let images = response.await.map_err(failed("images", REQUEST_TIMEOUT))?.into_inner().images;
         Ok(images.into_iter().map(convert::image).collect())
     }
 
@@ -417,8 +418,8 @@ impl Runtime for CriRuntime {
         for auth in logins.chain([None]) {
             let request = api::PullImageRequest { image: Some(image_spec(reference)), auth, sandbox_config: None };
             match self.images().pull_image(with_timeout(request, PULL_TIMEOUT)).await {
-                Ok(answer) => {
-                    let id = answer.into_inner().image_ref;
+                Ok(response) => {
+                    let id = response.into_inner().image_ref;
                     let found = self.find_image(&id).await?;
                     return found.ok_or(RuntimeError::NotFound { what: "image", id });
                 }
@@ -466,8 +467,8 @@ impl Runtime for CriRuntime {
         usage::writable_layer(self.runtime(), id).await
     }
 
-    async fn storage_folders(&self) -> Option<StorageFolders> {
-        usage::storage_folders(self.images()).await
+    async fn storage_dirs(&self) -> Option<StorageDirs> {
+        usage::storage_dirs(self.images()).await
     }
 
     fn needs_pod_cidrs(&self) -> bool {

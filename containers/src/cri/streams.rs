@@ -17,21 +17,21 @@ type Client = RuntimeServiceClient<Channel>;
 pub async fn exec(mut runtime: Client, id: &str, command: &[String], options: StreamOptions) -> Result<Process, RuntimeError> {
     let StreamOptions { stdin, stdout, stderr, tty } = without_stderr_of_terminals(options);
     let request = api::ExecRequest { container_id: id.to_owned(), cmd: command.to_vec(), tty, stdin, stdout, stderr };
-    let answer = runtime.exec(with_timeout(request, REQUEST_TIMEOUT)).await.map_err(failed("container", REQUEST_TIMEOUT))?;
-    open(&answer.into_inner().url, options).await
+    let response = runtime.exec(with_timeout(request, REQUEST_TIMEOUT)).await.map_err(failed("container", REQUEST_TIMEOUT))?;
+    open(&response.into_inner().url, options).await
 }
 
 pub async fn attach(mut runtime: Client, id: &str, options: StreamOptions) -> Result<Process, RuntimeError> {
     let StreamOptions { stdin, stdout, stderr, tty } = without_stderr_of_terminals(options);
     let request = api::AttachRequest { container_id: id.to_owned(), stdin, tty, stdout, stderr };
-    let answer = runtime.attach(with_timeout(request, REQUEST_TIMEOUT)).await.map_err(failed("container", REQUEST_TIMEOUT))?;
-    open(&answer.into_inner().url, options).await
+    let response = runtime.attach(with_timeout(request, REQUEST_TIMEOUT)).await.map_err(failed("container", REQUEST_TIMEOUT))?;
+    open(&response.into_inner().url, options).await
 }
 
 pub async fn dial(mut runtime: Client, sandbox_id: &str, port: u16) -> Result<Connection, RuntimeError> {
     let request = api::PortForwardRequest { pod_sandbox_id: sandbox_id.to_owned(), port: vec![i32::from(port)] };
-    let answer = runtime.port_forward(with_timeout(request, REQUEST_TIMEOUT)).await;
-    let url = answer.map_err(failed("sandbox", REQUEST_TIMEOUT))?.into_inner().url;
+    let response = runtime.port_forward(with_timeout(request, REQUEST_TIMEOUT)).await;
+    let url = response.map_err(failed("sandbox", REQUEST_TIMEOUT))?.into_inner().url;
     let connected = client::forward(&url, port).await;
     let (reader, writer) = connected.map_err(RuntimeError::io(format!("connect to port {port} of the pod")))?;
     Ok(Connection { reader, writer })

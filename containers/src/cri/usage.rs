@@ -11,7 +11,7 @@ use super::{
     convert,
 };
 use crate::{
-    runtime::{ContainerLocation, ContainerStatus, Image, RuntimeError, StorageFolders},
+    runtime::{ContainerLocation, ContainerStatus, Image, RuntimeError, StorageDirs},
     usage::{TreeUsage, container_cgroup},
 };
 
@@ -19,11 +19,11 @@ use crate::{
 /// kubelet does. containerd and CRI-O name the container's process in the verbose status.
 pub async fn locate(mut runtime: RuntimeServiceClient<Channel>, id: &str) -> Option<(ContainerStatus, ContainerLocation)> {
     let request = api::ContainerStatusRequest { container_id: id.to_owned(), verbose: true };
-    let answer = runtime.container_status(with_timeout(request, REQUEST_TIMEOUT)).await.ok()?.into_inner();
-    let info: Value = serde_json::from_str(answer.info.get("info")?).ok()?;
+    let response = runtime.container_status(with_timeout(request, REQUEST_TIMEOUT)).await.ok()?.into_inner();
+    let info: Value = serde_json::from_str(response.info.get("info")?).ok()?;
     let process = u32::try_from(info["pid"].as_u64()?).ok()?;
     let cgroup = container_cgroup(&tokio::fs::read_to_string(format!("/proc/{process}/cgroup")).await.ok()?, id)?;
-    let status = convert::container_status(info["sandboxID"].as_str()?.to_owned(), answer.status?)?;
+    let status = convert::container_status(info["sandboxID"].as_str()?.to_owned(), response.status?)?;
     Some((status, ContainerLocation { pod_cgroup: cgroup.parent()?.to_owned(), cgroup, process }))
 }
 
@@ -33,11 +33,11 @@ pub async fn writable_layer(mut runtime: RuntimeServiceClient<Channel>, id: &str
     Some(TreeUsage { bytes: layer.used_bytes?.value, inodes: layer.inodes_used.unwrap_or_default().value })
 }
 
-pub async fn storage_folders(mut images: ImageServiceClient<Channel>) -> Option<StorageFolders> {
-    let answer = images.image_fs_info(with_timeout(api::ImageFsInfoRequest {}, REQUEST_TIMEOUT)).await.ok()?.into_inner();
+pub async fn storage_dirs(mut images: ImageServiceClient<Channel>) -> Option<StorageDirs> {
+    let response = images.image_fs_info(with_timeout(api::ImageFsInfoRequest {}, REQUEST_TIMEOUT)).await.ok()?.into_inner();
     let first = |list: Vec<api::FilesystemUsage>| Some(PathBuf::from(list.into_iter().next()?.fs_id?.mountpoint));
-    let images = first(answer.image_filesystems)?;
-    Some(StorageFolders { writable_layers: first(answer.container_filesystems).unwrap_or_else(|| images.clone()), images })
+    let images = first(response.image_filesystems)?;
+    Some(StorageDirs { writable_layers: first(response.container_filesystems).unwrap_or_else(|| images.clone()), images })
 }
 
 pub async fn removable_images(

@@ -17,7 +17,7 @@ use nix::{
     unistd::{ForkResult, Pid},
 };
 
-use super::failure::{Failure, Step};
+use super::failure::{Failure, FailureContext};
 
 /// A process of the container can stop the child, and a volume can hang.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(100);

@@ -27,7 +27,7 @@ use super::{
     descriptors,
     protocol::{Request, Response, frame},
     shim::READY,
-    state::SandboxFolder,
+    state::SandboxDir,
 };
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -37,15 +37,15 @@ const MAX_START_OUTPUT_BYTES: usize = 4096;
 /// Starts the shim of a sandbox whose record is on disk, and waits until the sandbox is ready. Blocking. `program` is the file to
 /// run; `command` has the name that it runs under and its arguments. After an error the caller must end what has started, by its
 /// cgroup.
-pub fn start_shim(program: &Path, command: &[OsString], folder: &SandboxFolder, timeout: Duration) -> io::Result<()> {
+pub fn start_shim(program: &Path, command: &[OsString], dir: &SandboxDir, timeout: Duration) -> io::Result<()> {
     let Some((name, arguments)) = command.split_first() else {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "the shim's command is empty"));
     };
-    let log_path = folder.0.join("shim.log");
+    let log_path = dir.0.join("shim.log");
     let mut child = Command::new(program)
         .arg0(name)
         .args(arguments)
-        .arg(&folder.0)
+        .arg(&dir.0)
         .env_clear()
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
@@ -93,8 +93,8 @@ fn read_to_end(mut stdout: ChildStdout, timeout: Duration) -> io::Result<Vec<u8>
 }
 
 /// Sends a request to the shim and waits for the response.
-pub async fn request(folder: &SandboxFolder, request: &Request, timeout: Duration) -> io::Result<Response> {
-    open(folder, request, timeout).await.map(|opened| opened.response)
+pub async fn request(dir: &SandboxDir, request: &Request, timeout: Duration) -> io::Result<Response> {
+    open(dir, request, timeout).await.map(|opened| opened.response)
 }
 
 /// A response with its descriptors, and the connection on which more responses may come.
@@ -105,9 +105,9 @@ pub struct Opened {
 }
 
 /// Like [`request`], for responses with descriptors and requests with several responses.
-pub async fn open(folder: &SandboxFolder, request: &Request, timeout: Duration) -> io::Result<Opened> {
+pub async fn open(dir: &SandboxDir, request: &Request, timeout: Duration) -> io::Result<Opened> {
     let exchange = async {
-        let mut connection = connect(folder).await?;
+        let mut connection = connect(dir).await?;
         connection.write_all(&frame(request)?).await?;
         let (response, descriptors) = descriptors::receive(&mut connection).await?;
         Ok(Opened { response, descriptors, connection })
@@ -119,8 +119,8 @@ pub async fn open(folder: &SandboxFolder, request: &Request, timeout: Duration) 
 }
 
 /// Opens a connection on which the shim reports changes; see [`wait_for_change`].
-pub async fn watch(folder: &SandboxFolder) -> io::Result<UnixStream> {
-    let mut stream = connect(folder).await?;
+pub async fn watch(dir: &SandboxDir) -> io::Result<UnixStream> {
+    let mut stream = connect(dir).await?;
     stream.write_all(&frame(&Request::Watch)?).await?;
     Ok(stream)
 }
@@ -130,9 +130,9 @@ pub async fn wait_for_change(stream: &mut UnixStream) -> io::Result<()> {
     descriptors::receive_plain(stream).await.map(drop)
 }
 
-async fn connect(folder: &SandboxFolder) -> io::Result<UnixStream> {
+async fn connect(dir: &SandboxDir) -> io::Result<UnixStream> {
     // A socket's address has room for about 100 bytes. The path through this process's descriptor always fits.
-    let descriptor = File::open(&folder.0)?;
+    let descriptor = File::open(&dir.0)?;
     let path = format!("/proc/self/fd/{}/shim.sock", descriptor.as_raw_fd());
     match time::timeout(CONNECT_TIMEOUT, UnixStream::connect(path)).await {
         Ok(result) => result,
@@ -146,11 +146,11 @@ mod tests {
 
     #[test]
     fn the_wait_for_a_starting_shim_has_a_timeout() {
-        let folder = tempfile::tempdir().unwrap();
-        let folder = SandboxFolder(folder.path().to_owned());
+        let dir = tempfile::tempdir().unwrap();
+        let dir = SandboxDir(dir.path().to_owned());
         let start = |script: &str| {
             let command = ["sh", "-c", script].map(OsString::from);
-            start_shim(Path::new("/bin/sh"), &command, &folder, Duration::from_millis(300)).map_err(|error| error.kind())
+            start_shim(Path::new("/bin/sh"), &command, &dir, Duration::from_millis(300)).map_err(|error| error.kind())
         };
         assert_eq!(start("exec sleep 1000"), Err(io::ErrorKind::TimedOut));
         assert_eq!(start("echo no >&2; exit 1"), Err(io::ErrorKind::Other));

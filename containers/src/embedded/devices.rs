@@ -5,14 +5,14 @@ use std::path::Path;
 use super::{
     cdi,
     edits::{CREATE_CONTAINER, DeviceEdits},
-    state::{self, SandboxFolder, SandboxRecord, ShimRecord},
+    state::{self, SandboxDir, SandboxRecord, ShimRecord},
 };
 use crate::runtime::ContainerConfig;
 
 /// Reads the machine's device nodes and CDI specs.
 pub fn resolve(
     data_dir: &Path,
-    folder: &SandboxFolder,
+    dir: &SandboxDir,
     sandbox: &SandboxRecord,
     container: &ContainerConfig,
 ) -> Result<DeviceEdits, String> {
@@ -20,11 +20,11 @@ pub fn resolve(
     for device in &container.host_devices {
         edits.add_host_device(device)?;
     }
-    cdi::add_devices(&mut edits, &cdi::folders(data_dir), &cdi::requested(container)?)?;
+    cdi::add_devices(&mut edits, &cdi::dirs(data_dir), &cdi::requested(container)?)?;
     if edits.is_empty() {
         return Ok(edits);
     }
-    let shim: Option<ShimRecord> = state::load(&folder.shim_record()).map_err(|error| error.to_string())?;
+    let shim: Option<ShimRecord> = state::load(&dir.shim_record()).map_err(|error| error.to_string())?;
     if shim.is_some_and(|shim| !shim.applies_device_edits) {
         return Err("this pod was started by an earlier version, so its containers cannot get devices; delete the pod".to_owned());
     }

@@ -71,7 +71,7 @@ impl DeviceEdits {
         *self == DeviceEdits::default()
     }
 
-    /// Adds a device of a plug-in. As in containerd, a folder stands for the devices in it.
+    /// Adds a device of a plug-in. As in containerd, a directory stands for the devices in it.
     pub fn add_host_device(&mut self, device: &HostDevice) -> Result<(), String> {
         let refusal = |cause: &str| format!("cannot add the device {}: {cause}", device.host_path.display());
         let permissions = parse_permissions(&device.permissions).map_err(|cause| refusal(&cause))?;
@@ -110,10 +110,10 @@ impl DeviceNode {
     }
 }
 
-/// Copies of the devices in a folder and its subfolders, with their paths below `destination`. Does not follow links.
-fn nodes_below(folder: &Path, destination: &Path) -> Vec<DeviceNode> {
+/// Copies of the devices in a directory and its subfolders, with their paths below `destination`. Does not follow links.
+fn nodes_below(dir: &Path, destination: &Path) -> Vec<DeviceNode> {
     let mut nodes = Vec::new();
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         let Ok(metadata) = entry.metadata() else { continue };
         let path = destination.join(entry.file_name());
         if metadata.is_dir() {

@@ -14,12 +14,12 @@ impl From<String> for Failure {
     }
 }
 
-pub trait Step<T> {
+pub trait FailureContext<T> {
     /// Names the step that failed. `action` follows "failed to".
     fn step(self, action: impl Display) -> Result<T, Failure>;
 }
 
-impl<T, E: Into<io::Error>> Step<T> for Result<T, E> {
+impl<T, E: Into<io::Error>> FailureContext<T> for Result<T, E> {
     fn step(self, action: impl Display) -> Result<T, Failure> {
         self.map_err(|error| Failure(format!("failed to {action}: {}", describe(&error.into()))))
     }

@@ -3,9 +3,9 @@
 use nix::unistd::{Gid, Uid, setfsgid, setfsuid};
 use rustix::thread::{CapabilitySets, capabilities, set_capabilities};
 
-use super::failure::{Failure, Step};
+use super::failure::{Failure, FailureContext};
 
-/// Runs `work` so that its new files belong to this user and group. It keeps the rights of the machine's root.
+/// Runs `work` so that its new files belong to this user and group. It keeps the privileges of the machine's root.
 pub fn creating_files_as<T>(id: u32, work: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
     if id == 0 {
         return work();

@@ -1,4 +1,4 @@
-//! The agent's data folder, and the `resolv.conf` of a sandbox.
+//! The agent's data directory, and the `resolv.conf` of a sandbox.
 
 use std::{
     fs::{self, File},
@@ -13,7 +13,7 @@ use crate::{
 
 const FORMAT: &str = "2";
 /// Its records lack some fields, whose defaults mean the same. An agent of that format would ignore a pod's user namespace and
-/// handler, so it must not open the folder again.
+/// handler, so it must not open the directory again.
 const PREVIOUS_FORMAT: &str = "1";
 
 /// The content of a pod's `/etc/resolv.conf`.
@@ -31,31 +31,31 @@ pub fn resolv_conf(dns: &DnsConfig) -> String {
     text
 }
 
-/// Only root may list the folder. Others may still open files whose path they know.
-pub fn restrict(folder: &Path) -> Result<(), RuntimeError> {
+/// Only root may list the directory. Others may still open files whose path they know.
+pub fn restrict(dir: &Path) -> Result<(), RuntimeError> {
     use std::os::unix::fs::PermissionsExt;
-    fs::set_permissions(folder, fs::Permissions::from_mode(0o711)).map_err(RuntimeError::io_at("restrict", folder))
+    fs::set_permissions(dir, fs::Permissions::from_mode(0o711)).map_err(RuntimeError::io_at("restrict", dir))
 }
 
-/// Reserves the folder for this process, as long as the returned file is open.
-pub fn lock_folder(folder: &Path) -> Result<File, RuntimeError> {
-    let path = folder.join("lock");
+/// Reserves the directory for this process, as long as the returned file is open.
+pub fn lock_dir(dir: &Path) -> Result<File, RuntimeError> {
+    let path = dir.join("lock");
     let lock =
         File::options().create(true).truncate(false).write(true).open(&path).map_err(RuntimeError::io_at("open", &path))?;
-    lock.try_lock().map_err(|_| RuntimeError::Unavailable(format!("{} is in use by another process", folder.display())))?;
+    lock.try_lock().map_err(|_| RuntimeError::Unavailable(format!("{} is in use by another process", dir.display())))?;
     Ok(lock)
 }
 
-/// Refuses a folder in an unknown format. A new folder, and one of the previous format, get this version's.
-pub fn check_format(folder: &Path) -> Result<(), RuntimeError> {
-    let path = folder.join("format");
+/// Refuses a directory in an unknown format. A new directory, and one of the previous format, get this version's.
+pub fn check_format(dir: &Path) -> Result<(), RuntimeError> {
+    let path = dir.join("format");
     let write = || write_atomically(&path, FORMAT.as_bytes()).map_err(RuntimeError::io_at("write", &path));
     match fs::read_to_string(&path) {
         Ok(found) if found.trim() == FORMAT => Ok(()),
         Ok(found) if found.trim() == PREVIOUS_FORMAT => write(),
         Ok(found) => Err(RuntimeError::Unavailable(format!(
             "{} has format {}; this version supports format {FORMAT}",
-            folder.display(),
+            dir.display(),
             found.trim()
         ))),
         Err(error) if error.kind() == io::ErrorKind::NotFound => write(),
@@ -69,11 +69,11 @@ mod tests {
 
     #[test]
     fn the_previous_format_is_raised_and_a_later_one_is_refused() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("format");
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("format");
         for (before, is_opened, after) in [("1", true, "2"), ("3", false, "3")] {
             fs::write(&file, before).unwrap();
-            assert_eq!(check_format(folder.path()).is_ok(), is_opened);
+            assert_eq!(check_format(dir.path()).is_ok(), is_opened);
             assert_eq!(fs::read_to_string(&file).unwrap(), after);
         }
     }

@@ -9,10 +9,10 @@ use std::{
 const WELL_KNOWN: [&str; 3] = ["crun", "runc", "youki"];
 /// Its pods get the built-in way if runc is not installed, as most manifests mean "the usual runtime" by it.
 const USUAL: &str = "runc";
-pub const PROGRAM_FOLDERS: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+pub const PROGRAM_DIRS: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// Each program or link in this folder is a handler.
-fn folder(data_dir: &Path) -> PathBuf {
+/// Each program or link in this directory is a handler.
+fn dir(data_dir: &Path) -> PathBuf {
     data_dir.join("handlers")
 }
 
@@ -24,8 +24,8 @@ pub fn program(data_dir: &Path, handler: &str) -> Result<Option<PathBuf>, String
     if handler.is_empty() {
         return Ok(None);
     }
-    let added = folder(data_dir).join(handler);
-    let installed = PROGRAM_FOLDERS.split(':').filter(|_| WELL_KNOWN.contains(&handler)).map(|one| Path::new(one).join(handler));
+    let added = dir(data_dir).join(handler);
+    let installed = PROGRAM_DIRS.split(':').filter(|_| WELL_KNOWN.contains(&handler)).map(|one| Path::new(one).join(handler));
     let found = std::iter::once(added.clone()).chain(installed).find(|path| !handler.contains('/') && path.is_file());
     if found.is_none() && handler != USUAL {
         return Err(format!("no runtime for {handler:?} is configured; link its binary to {}", added.display()));
@@ -35,7 +35,7 @@ pub fn program(data_dir: &Path, handler: &str) -> Result<Option<PathBuf>, String
 
 /// All handlers of the node. The default one has the empty name.
 pub fn names(data_dir: &Path) -> Vec<String> {
-    let added = fs::read_dir(folder(data_dir)).into_iter().flatten().flatten();
+    let added = fs::read_dir(dir(data_dir)).into_iter().flatten().flatten();
     let added = added.filter_map(|entry| entry.file_name().into_string().ok());
     let known = std::iter::once("").chain(WELL_KNOWN).map(str::to_owned);
     known.chain(added).filter(|name| program(data_dir, name).is_ok()).collect()

@@ -15,22 +15,22 @@ const OPEN_ATTEMPTS: usize = 128;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    Folder,
+    Directory,
     File,
 }
 
 impl Kind {
     pub fn of(file: &OwnedFd) -> nix::Result<Kind> {
-        let is_folder = nix::sys::stat::fstat(file)?.st_mode & libc::S_IFMT == libc::S_IFDIR;
-        Ok(if is_folder { Kind::Folder } else { Kind::File })
+        let is_dir = nix::sys::stat::fstat(file)?.st_mode & libc::S_IFMT == libc::S_IFDIR;
+        Ok(if is_dir { Kind::Directory } else { Kind::File })
     }
 }
 
 pub struct Root(pub OwnedFd);
 
 impl Root {
-    pub fn new(folder: &Path) -> nix::Result<Root> {
-        nix::fcntl::open(folder, OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC, Mode::empty()).map(Root)
+    pub fn new(dir: &Path) -> nix::Result<Root> {
+        nix::fcntl::open(dir, OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC, Mode::empty()).map(Root)
     }
 
     /// A descriptor that only stands for the path.
@@ -58,17 +58,17 @@ impl Root {
             found => return found,
         }
         let parent = path.parent().ok_or(Errno::ENOENT)?;
-        let folder = self.create_within(parent, Kind::Folder, links_left)?;
+        let dir = self.create_within(parent, Kind::Directory, links_left)?;
         let Some(name) = path.file_name() else { return self.find(path) };
-        let created = match (readlinkat(&folder, name), kind) {
+        let created = match (readlinkat(&dir, name), kind) {
             (Ok(target), _) => {
                 *links_left = links_left.checked_sub(1).ok_or(Errno::ELOOP)?;
                 self.create_within(&parent.join(target), kind, links_left).map(drop)
             }
-            (Err(_), Kind::Folder) => mkdirat(&folder, name, Mode::from_bits_truncate(0o755)),
+            (Err(_), Kind::Directory) => mkdirat(&dir, name, Mode::from_bits_truncate(0o755)),
             (Err(_), Kind::File) => {
                 let flags = OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_RDONLY | OFlag::O_CLOEXEC;
-                openat(&folder, name, flags, Mode::from_bits_truncate(0o644)).map(drop)
+                openat(&dir, name, flags, Mode::from_bits_truncate(0o644)).map(drop)
             }
         };
         match created {
@@ -88,23 +88,23 @@ mod tests {
     #[test]
     fn the_targets_of_dangling_links_are_created_inside_the_root() {
         let outside = tempfile::tempdir().unwrap();
-        let folder = outside.path().join("root");
-        fs::create_dir_all(folder.join("etc")).unwrap();
-        symlink("../run/resolve/stub.conf", folder.join("etc/resolv.conf")).unwrap();
-        symlink("../../../escaped", folder.join("up")).unwrap();
-        symlink("/var/lib", folder.join("absolute")).unwrap();
-        symlink("circle", folder.join("circle")).unwrap();
-        let root = Root::new(&folder).unwrap();
+        let dir = outside.path().join("root");
+        fs::create_dir_all(dir.join("etc")).unwrap();
+        symlink("../run/resolve/stub.conf", dir.join("etc/resolv.conf")).unwrap();
+        symlink("../../../escaped", dir.join("up")).unwrap();
+        symlink("/var/lib", dir.join("absolute")).unwrap();
+        symlink("circle", dir.join("circle")).unwrap();
+        let root = Root::new(&dir).unwrap();
         for (path, kind, created) in [
             ("/etc/resolv.conf", Kind::File, "run/resolve/stub.conf"),
-            ("/up/data", Kind::Folder, "escaped/data"),
-            ("absolute/app", Kind::Folder, "var/lib/app"),
-            ("/a/b/../c", Kind::Folder, "a/c"),
+            ("/up/data", Kind::Directory, "escaped/data"),
+            ("absolute/app", Kind::Directory, "var/lib/app"),
+            ("/a/b/../c", Kind::Directory, "a/c"),
         ] {
             assert_eq!(Kind::of(&root.create(Path::new(path), kind).unwrap()), Ok(kind), "{path}");
-            assert!(folder.join(created).exists(), "{path}");
+            assert!(dir.join(created).exists(), "{path}");
         }
-        assert_eq!(root.create(Path::new("/circle/x"), Kind::Folder).err(), Some(Errno::ELOOP));
+        assert_eq!(root.create(Path::new("/circle/x"), Kind::Directory).err(), Some(Errno::ELOOP));
         assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 1);
     }
 }

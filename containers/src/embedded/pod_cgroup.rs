@@ -28,8 +28,8 @@ const SHIM_MEMORY_BYTES: i64 = 64 << 20;
 /// machine.
 pub fn cgroup_root(data_dir: &Path, name: &str) -> PathBuf {
     let digest = Sha256::digest(data_dir.as_os_str().as_encoded_bytes());
-    let folder: String = digest.iter().take(4).map(|byte| format!("{byte:02x}")).collect();
-    Path::new("/trireme").join(folder).join(name)
+    let dir: String = digest.iter().take(4).map(|byte| format!("{byte:02x}")).collect();
+    Path::new("/trireme").join(dir).join(name)
 }
 
 /// The cgroup of a sandbox's shim. Only the limits of all pods together apply to it.
@@ -37,7 +37,7 @@ pub fn shim_cgroup(root: &Path, sandbox: &str) -> PathBuf {
     root.join(SHIMS).join(sandbox)
 }
 
-/// Removes the [`cgroup_root`] of a node without pods, and the cgroup of its data folder. Blocking.
+/// Removes the [`cgroup_root`] of a node without pods, and the cgroup of its data directory. Blocking.
 pub fn remove_node_cgroup(root: &Path) -> io::Result<()> {
     cgroup::remove(root)?;
     root.parent().map_or(Ok(()), cgroup::remove_if_empty)

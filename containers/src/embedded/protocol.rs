@@ -1,7 +1,7 @@
 //! The protocol between the agent and a pod's shim: one request for each connection, as JSON after its length in four bytes (big
 //! endian). [`Request::Watch`] keeps its connection open and gets a [`Response::Changed`] at each change.
 //!
-//! The streams of processes are descriptors (`SCM_RIGHTS` in unix(7)) that come with a response. So their bytes do not pass
+//! The streams of processes are descriptors (`SCM_PRIVILEGES` in unix(7)) that come with a response. So their bytes do not pass
 //! through this protocol, and the shim does not copy them.
 
 use std::io::{self, Write};

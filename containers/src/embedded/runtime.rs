@@ -17,7 +17,7 @@ use super::{
     app_armor, cgroup,
     config::EmbeddedConfig,
     devices,
-    files::{check_format, lock_folder, restrict},
+    files::{check_format, lock_dir, restrict},
     handlers,
     in_root::Root,
     location, pod_cgroup,
@@ -37,8 +37,7 @@ use crate::{
     runtime::{
         Connection, ContainerConfig, ContainerLocation, ContainerResources, ContainerStatus, ExecOutput, HandlerFeatures, Image,
         PodIdentity, PodResources, Process, PullProgress, RegistryCredentials, Runtime, RuntimeError, RuntimeEvent,
-        RuntimeFeatures, RuntimeVersion, SandboxConfig, SandboxState, SandboxStatus, SeccompProfile, StorageFolders,
-        StreamOptions,
+        RuntimeFeatures, RuntimeVersion, SandboxConfig, SandboxState, SandboxStatus, SeccompProfile, StorageDirs, StreamOptions,
     },
     usage::{TreeUsage, tree_usage},
 };
@@ -55,12 +54,12 @@ pub struct EmbeddedRuntime {
     images: ImageStore,
     sandboxes: Sandboxes,
     event_queue: tokio::sync::Mutex<mpsc::Receiver<RuntimeEvent>>,
-    /// Held as long as this process uses the data folder.
+    /// Held as long as this process uses the data directory.
     _lock: File,
 }
 
 impl EmbeddedRuntime {
-    /// Opens the data folder, adopts the pods that run, and removes the incomplete sandboxes of an earlier process.
+    /// Opens the data directory, adopts the pods that run, and removes the incomplete sandboxes of an earlier process.
     pub async fn open(config: EmbeddedConfig) -> Result<EmbeddedRuntime, RuntimeError> {
         if !config.cgroup_root.is_absolute() || config.cgroup_root.components().count() < 2 {
             return Err(RuntimeError::Unavailable(format!(
@@ -71,14 +70,14 @@ impl EmbeddedRuntime {
         if !nix::unistd::Uid::effective().is_root() {
             return Err(RuntimeError::Unavailable("the embedded runtime needs root".to_owned()));
         }
-        let sandboxes_folder = config.data_dir.join("sandboxes");
-        fs::create_dir_all(&sandboxes_folder).map_err(RuntimeError::io_at("create", &sandboxes_folder))?;
+        let sandboxes_dir = config.data_dir.join("sandboxes");
+        fs::create_dir_all(&sandboxes_dir).map_err(RuntimeError::io_at("create", &sandboxes_dir))?;
         restrict(&config.data_dir)?;
         let config = Arc::new(EmbeddedConfig {
             data_dir: config.data_dir.canonicalize().map_err(RuntimeError::io_at("resolve", &config.data_dir))?,
             ..config
         });
-        let lock = lock_folder(&config.data_dir)?;
+        let lock = lock_dir(&config.data_dir)?;
         check_format(&config.data_dir)?;
         let program = config.shim_command.first().map(PathBuf::from).unwrap_or_default();
         let shim_program =
@@ -182,7 +181,7 @@ impl Runtime for EmbeddedRuntime {
         let inputs = (self.config.clone(), sandbox.clone(), container.clone());
         let resolved = blocking(move || {
             let (config, sandbox, container) = inputs;
-            devices::resolve(&config.data_dir, &sandbox.folder, &sandbox.record, &container).map_err(io::Error::other)
+            devices::resolve(&config.data_dir, &sandbox.dir, &sandbox.record, &container).map_err(io::Error::other)
         });
         let device_edits = resolved.await.map_err(|error| RuntimeError::Container(error.to_string()))?;
         let reference = container.image.clone();
@@ -206,7 +205,7 @@ impl Runtime for EmbeddedRuntime {
             image_id: repository_digest.unwrap_or_else(|| image.id.clone()),
             image_reference: container.image.clone(),
             defaults: configuration.config.unwrap_or_default(),
-            layers_folder: self.images.layers_folder(),
+            layers_dir: self.images.layers_dir(),
             layers: self.images.layer_names(&image.id, &image.layers),
             cgroup: sandbox.record.cgroup.join(&id),
             log_path: sandbox.record.config.log_directory.join(&container.log_path),
@@ -214,15 +213,15 @@ impl Runtime for EmbeddedRuntime {
             app_armor_profile,
             device_edits,
         };
-        let folder = sandbox.folder.container(&id);
+        let dir = sandbox.dir.container(&id);
         let made = blocking(move || {
-            fs::create_dir_all(&folder.0)?;
-            profile.map_or(Ok(()), |profile| fs::write(folder.seccomp(), profile))?;
-            state::save(&folder.record(), &record)
+            fs::create_dir_all(&dir.0)?;
+            profile.map_or(Ok(()), |profile| fs::write(dir.seccomp(), profile))?;
+            state::save(&dir.record(), &record)
         });
         if let Err(error) = made.await {
             self.images.remove_use(&id)?;
-            return Err(RuntimeError::io_at("write into", &sandbox.folder.0)(error));
+            return Err(RuntimeError::io_at("write into", &sandbox.dir.0)(error));
         }
         self.sandboxes.add_container(&id, sandbox);
         Ok(id)
@@ -239,9 +238,8 @@ impl Runtime for EmbeddedRuntime {
     async fn stop_container(&self, id: &str, grace: Duration) -> Result<(), RuntimeError> {
         let Ok(sandbox) = self.sandboxes.of_container(id) else { return Ok(()) };
         if !grace.is_zero() {
-            let folder = sandbox.folder.container(id);
-            let record: Option<ContainerRecord> =
-                state::load(&folder.record()).map_err(RuntimeError::io_at("read", &folder.0))?;
+            let dir = sandbox.dir.container(id);
+            let record: Option<ContainerRecord> = state::load(&dir.record()).map_err(RuntimeError::io_at("read", &dir.0))?;
             let names = record.into_iter().flat_map(|record| [record.config.stop_signal, record.defaults.stop_signal]);
             let signal = names.flatten().find_map(|name| parse_signal(&name));
             let request = Request::Signal { id: id.to_owned(), signal: signal.unwrap_or(Signal::SIGTERM as i32) };
@@ -288,18 +286,18 @@ impl Runtime for EmbeddedRuntime {
     async fn remove_container(&self, id: &str) -> Result<(), RuntimeError> {
         let Ok(sandbox) = self.sandboxes.of_container(id) else { return Ok(()) };
         self.stop_container(id, Duration::ZERO).await?;
-        let folder = sandbox.folder.container(id).0;
-        let record = sandbox.folder.container(id).record();
+        let dir = sandbox.dir.container(id).0;
+        let record = sandbox.dir.container(id).record();
         blocking(move || {
-            // The record goes first. A folder without a record is not a container, and the next start of the agent removes it.
+            // The record goes first. A directory without a record is not a container, and the next start of the agent removes it.
             match fs::remove_file(&record) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => {}
             }
-            remove_tree(&folder)
+            remove_tree(&dir)
         })
         .await
-        .map_err(RuntimeError::io_at("remove", &sandbox.folder.0))?;
+        .map_err(RuntimeError::io_at("remove", &sandbox.dir.0))?;
         self.images.remove_use(id)?;
         self.sandboxes.forget_container(id);
         Ok(())
@@ -387,12 +385,12 @@ impl Runtime for EmbeddedRuntime {
     }
 
     async fn writable_layer(&self, id: &str) -> Option<TreeUsage> {
-        let layer = self.sandboxes.of_container(id).ok()?.folder.container(id).writable_layer();
+        let layer = self.sandboxes.of_container(id).ok()?.dir.container(id).writable_layer();
         blocking(move || tree_usage(&layer)).await.ok()
     }
 
-    async fn storage_folders(&self) -> Option<StorageFolders> {
-        Some(StorageFolders { images: self.images.layers_folder(), writable_layers: self.config.data_dir.clone() })
+    async fn storage_dirs(&self) -> Option<StorageDirs> {
+        Some(StorageDirs { images: self.images.layers_dir(), writable_layers: self.config.data_dir.clone() })
     }
 
     fn needs_pod_cidrs(&self) -> bool {

@@ -1,4 +1,4 @@
-//! One sandbox as the agent sees it: its folder, its shim, and what to do when the shim has exited.
+//! One sandbox as the agent sees it: its directory, its shim, and what to do when the shim has exited.
 
 use std::{
     collections::BTreeSet,
@@ -17,7 +17,7 @@ use trireme_primitives::clock::Clock;
 use super::{
     cgroup, client,
     protocol::{Request, Response},
-    state::{self, ContainerRecord, RunRecord, SandboxFolder, SandboxRecord, ShimRecord},
+    state::{self, ContainerRecord, RunRecord, SandboxDir, SandboxRecord, ShimRecord},
 };
 use crate::{
     files::blocking,
@@ -33,7 +33,7 @@ const UNKNOWN_EXIT_CODE: i32 = 255;
 const UNKNOWN_EXIT_REASON: &str = "Unknown";
 
 pub struct Sandbox {
-    pub folder: SandboxFolder,
+    pub dir: SandboxDir,
     pub record: SandboxRecord,
     /// Whether the shim runs. The watcher clears it.
     alive: Arc<AtomicBool>,
@@ -49,17 +49,17 @@ impl Drop for Sandbox {
 impl Sandbox {
     /// Starts to watch a sandbox. If its shim has exited, the watcher kills the sandbox's processes.
     pub async fn adopt(
-        folder: SandboxFolder,
+        dir: SandboxDir,
         record: SandboxRecord,
         events: mpsc::Sender<RuntimeEvent>,
         clock: Arc<dyn Clock>,
     ) -> Sandbox {
         let alive = Arc::new(AtomicBool::new(false));
-        let shim = if record.stopped { Shim::Gone } else { Shim::find(&folder).await };
+        let shim = if record.stopped { Shim::Gone } else { Shim::find(&dir).await };
         alive.store(!matches!(shim, Shim::Gone), Ordering::Release);
-        let task = Watcher { folder: folder.clone(), record: record.clone(), alive: alive.clone(), events, clock };
+        let task = Watcher { dir: dir.clone(), record: record.clone(), alive: alive.clone(), events, clock };
         let watcher = tokio::spawn(task.run(shim)).abort_handle();
-        Sandbox { folder, record, alive, watcher }
+        Sandbox { dir, record, alive, watcher }
     }
 
     pub fn is_alive(&self) -> bool {
@@ -67,7 +67,7 @@ impl Sandbox {
     }
 
     pub async fn request(&self, request: &Request, timeout: Duration) -> io::Result<Response> {
-        client::request(&self.folder, request, timeout).await
+        client::request(&self.dir, request, timeout).await
     }
 
     /// Describes why a request to this sandbox failed.
@@ -80,24 +80,24 @@ impl Sandbox {
 
     /// Like [`Sandbox::request`], for responses with descriptors.
     pub async fn open(&self, request: &Request, timeout: Duration) -> io::Result<client::Opened> {
-        client::open(&self.folder, request, timeout).await
+        client::open(&self.dir, request, timeout).await
     }
 
     /// The records of this sandbox's containers. Blocking.
     pub fn containers(&self) -> io::Result<Vec<ContainerRecord>> {
-        container_records(&self.folder)
+        container_records(&self.dir)
     }
 
     /// The state of a container, from its files and the shim. Blocking.
     pub fn status(&self, record: ContainerRecord) -> io::Result<ContainerStatus> {
-        let run: Option<RunRecord> = state::load(&self.folder.container(&record.id).run_record())?;
+        let run: Option<RunRecord> = state::load(&self.dir.container(&record.id).run_record())?;
         Ok(container_status(record, run, self.is_alive()))
     }
 }
 
 /// Ends every process of the sandbox: asks the shim first, then kills what is left in the cgroup.
-pub async fn end_processes(folder: &SandboxFolder, record: &SandboxRecord) -> io::Result<()> {
-    if let Err(error) = client::request(folder, &Request::Shutdown, SHUTDOWN_TIMEOUT).await {
+pub async fn end_processes(dir: &SandboxDir, record: &SandboxRecord) -> io::Result<()> {
+    if let Err(error) = client::request(dir, &Request::Shutdown, SHUTDOWN_TIMEOUT).await {
         tracing::debug!(sandbox = record.id, %error, "failed to shut down the shim; killing its cgroup");
     }
     let record = record.clone();
@@ -114,9 +114,9 @@ pub async fn end_processes(folder: &SandboxFolder, record: &SandboxRecord) -> io
 
 /// Records an unknown exit code for each container that has started and has no exit on record. For sandboxes without a shim.
 /// Blocking.
-pub fn record_unknown_exits(folder: &SandboxFolder, clock: &dyn Clock) -> io::Result<()> {
-    for record in container_records(folder)? {
-        let path = folder.container(&record.id).run_record();
+pub fn record_unknown_exits(dir: &SandboxDir, clock: &dyn Clock) -> io::Result<()> {
+    for record in container_records(dir)? {
+        let path = dir.container(&record.id).run_record();
         let Some(run) = state::load::<RunRecord>(&path)? else { continue };
         if run.finished_at.is_none() {
             let ended = RunRecord {
@@ -131,17 +131,18 @@ pub fn record_unknown_exits(folder: &SandboxFolder, clock: &dyn Clock) -> io::Re
     Ok(())
 }
 
-/// Reads the containers' records in a sandbox's folder, the oldest first. A folder without a record is not a container. Blocking.
-pub fn container_records(folder: &SandboxFolder) -> io::Result<Vec<ContainerRecord>> {
+/// Reads the containers' records in a sandbox's directory, the oldest first. A directory without a record is not a container.
+/// Blocking.
+pub fn container_records(dir: &SandboxDir) -> io::Result<Vec<ContainerRecord>> {
     let mut records = Vec::new();
-    let list = match fs::read_dir(folder.containers()) {
+    let list = match fs::read_dir(dir.containers()) {
         Ok(list) => list,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(records),
         Err(error) => return Err(error),
     };
     for entry in list {
         let id = entry?.file_name();
-        if let Some(record) = state::load::<ContainerRecord>(&folder.container(&id.to_string_lossy()).record())? {
+        if let Some(record) = state::load::<ContainerRecord>(&dir.container(&id.to_string_lossy()).record())? {
             records.push(record);
         }
     }
@@ -149,9 +150,9 @@ pub fn container_records(folder: &SandboxFolder) -> io::Result<Vec<ContainerReco
     Ok(records)
 }
 
-/// The names of all container folders, with or without a record. Blocking.
-pub fn container_names(folder: &SandboxFolder) -> io::Result<BTreeSet<String>> {
-    match fs::read_dir(folder.containers()) {
+/// The names of all container directories, with or without a record. Blocking.
+pub fn container_names(dir: &SandboxDir) -> io::Result<BTreeSet<String>> {
+    match fs::read_dir(dir.containers()) {
         Ok(list) => list.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeSet::new()),
         Err(error) => Err(error),
@@ -198,24 +199,24 @@ enum Shim {
 }
 
 impl Shim {
-    async fn find(folder: &SandboxFolder) -> Shim {
-        let error = match client::watch(folder).await {
+    async fn find(dir: &SandboxDir) -> Shim {
+        let error = match client::watch(dir).await {
             Ok(connection) => return Shim::Connected(connection),
             Err(error) => error,
         };
         // No process listens on the socket, or the socket does not exist.
         let is_closed = matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound);
         let is_running = |record: &ShimRecord| Path::new("/proc").join(record.process.to_string()).exists();
-        if is_closed || matches!(state::load(&folder.shim_record()), Ok(Some(record)) if !is_running(&record)) {
+        if is_closed || matches!(state::load(&dir.shim_record()), Ok(Some(record)) if !is_running(&record)) {
             return Shim::Gone;
         }
-        tracing::debug!(folder = %folder.0.display(), %error, "failed to connect to a shim; retrying");
+        tracing::debug!(dir = %dir.0.display(), %error, "failed to connect to a shim; retrying");
         Shim::Busy
     }
 }
 
 struct Watcher {
-    folder: SandboxFolder,
+    dir: SandboxDir,
     record: SandboxRecord,
     alive: Arc<AtomicBool>,
     events: mpsc::Sender<RuntimeEvent>,
@@ -235,16 +236,16 @@ impl Watcher {
                 Shim::Gone => break,
             }
             tokio::time::sleep(RECONNECT_INTERVAL).await;
-            shim = Shim::find(&self.folder).await;
+            shim = Shim::find(&self.dir).await;
             self.send_event();
         }
         self.alive.store(false, Ordering::Release);
-        let folder = self.folder.clone();
+        let dir = self.dir.clone();
         let record = self.record.clone();
         let clock = self.clock.clone();
         let ended = blocking(move || {
             record.cgroups().try_for_each(|cgroup| cgroup::kill_all(cgroup))?;
-            record_unknown_exits(&folder, &*clock)
+            record_unknown_exits(&dir, &*clock)
         });
         if let Err(error) = ended.await {
             tracing::warn!(sandbox = self.record.id, %error, "failed to stop a sandbox without a shim");
@@ -302,7 +303,7 @@ mod tests {
             image_id: "sha256:1".to_owned(),
             image_reference: "i".to_owned(),
             defaults: ProcessDefaults::default(),
-            layers_folder: "/l".into(),
+            layers_dir: "/l".into(),
             layers: Vec::new(),
             cgroup: "/c".into(),
             log_path: "/l".into(),
@@ -337,19 +338,16 @@ mod tests {
     #[tokio::test]
     async fn containers_end_when_their_shim_exits_but_not_when_it_is_busy() {
         let temporary = tempfile::tempdir().unwrap();
-        let folder = SandboxFolder(temporary.path().to_owned());
-        let container = folder.container("c");
+        let dir = SandboxDir(temporary.path().to_owned());
+        let container = dir.container("c");
         fs::create_dir_all(&container.0).unwrap();
         state::save(&container.record(), &record()).unwrap();
         let run = || state::load::<RunRecord>(&container.run_record()).unwrap().unwrap();
         state::save(&container.run_record(), &RunRecord::default()).unwrap();
         let process = i32::try_from(std::process::id()).unwrap();
-        state::save(
-            &folder.shim_record(),
-            &ShimRecord { process, pause: None, user_namespace: None, applies_device_edits: true },
-        )
-        .unwrap();
-        let busy = busy_socket(&folder.socket());
+        state::save(&dir.shim_record(), &ShimRecord { process, pause: None, user_namespace: None, applies_device_edits: true })
+            .unwrap();
+        let busy = busy_socket(&dir.socket());
 
         let sandbox_record = SandboxRecord {
             id: "s".to_owned(),
@@ -363,7 +361,7 @@ mod tests {
             handler_program: None,
         };
         let (events, mut changes) = mpsc::channel(1);
-        let sandbox = Sandbox::adopt(folder, sandbox_record, events, Arc::new(SystemClock)).await;
+        let sandbox = Sandbox::adopt(dir, sandbox_record, events, Arc::new(SystemClock)).await;
         changes.recv().await.unwrap();
         assert!(sandbox.is_alive() && run().finished_at.is_none(), "the shim is busy but runs");
 

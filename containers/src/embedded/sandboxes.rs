@@ -19,7 +19,7 @@ use super::{
     handlers, pod_cgroup,
     sandbox::{self, Sandbox},
     sealed_program::SealedProgram,
-    state::{self, SandboxFolder, SandboxRecord, ShimRecord},
+    state::{self, SandboxDir, SandboxRecord, ShimRecord},
 };
 use crate::{
     files::{blocking, descriptor_for_others, remove_tree},
@@ -39,7 +39,7 @@ pub struct Sandboxes {
     sandboxes: Mutex<BTreeMap<String, Arc<Sandbox>>>,
     /// The sandbox of each container, by the container's id.
     containers: Mutex<BTreeMap<String, Arc<Sandbox>>>,
-    /// The folders of sandboxes that could be neither adopted nor removed yet.
+    /// The directories of sandboxes that could be neither adopted nor removed yet.
     unadopted: Mutex<BTreeSet<PathBuf>>,
     events: mpsc::Sender<RuntimeEvent>,
 }
@@ -87,7 +87,7 @@ impl Sandboxes {
     pub async fn create(&self, id: &str, config: &SandboxConfig) -> Result<(), RuntimeError> {
         let handler_program =
             handlers::program(&self.config.data_dir, &config.runtime_handler).map_err(RuntimeError::Container)?;
-        let folder = SandboxFolder(self.config.data_dir.join("sandboxes").join(id));
+        let dir = SandboxDir(self.config.data_dir.join("sandboxes").join(id));
         let parent = config.cgroup_parent.trim_start_matches('/');
         if Path::new(parent).components().any(|component| !matches!(component, Component::Normal(_))) {
             return Err(RuntimeError::Container(format!("the cgroup parent {:?} is not a relative path", config.cgroup_parent)));
@@ -103,42 +103,42 @@ impl Sandboxes {
             stopped: false,
             handler_program,
         };
-        if let Err(error) = self.set_up(&folder, &mut record).await {
-            if let Err(removal) = self.destroy(&folder, &record).await {
+        if let Err(error) = self.set_up(&dir, &mut record).await {
+            if let Err(removal) = self.destroy(&dir, &record).await {
                 tracing::warn!(sandbox = id, error = %removal, "failed to remove an incomplete sandbox");
             }
             return Err(error);
         }
-        let sandbox = Arc::new(self.adopt(folder, record).await);
+        let sandbox = Arc::new(self.adopt(dir, record).await);
         self.sandboxes.lock().insert(id.to_owned(), sandbox);
         self.update_class_shares().await;
         Ok(())
     }
 
     /// Writes the sandbox's files, starts its shim and connects its network.
-    async fn set_up(&self, folder: &SandboxFolder, record: &mut SandboxRecord) -> Result<(), RuntimeError> {
-        fs::create_dir_all(folder.containers()).map_err(RuntimeError::io_at("create", &folder.0))?;
+    async fn set_up(&self, dir: &SandboxDir, record: &mut SandboxRecord) -> Result<(), RuntimeError> {
+        fs::create_dir_all(dir.containers()).map_err(RuntimeError::io_at("create", &dir.0))?;
         let written = || {
-            fs::write(folder.hostname(), format!("{}\n", record.config.hostname))?;
-            record.config.dns.iter().try_for_each(|dns| fs::write(folder.resolv_conf(), resolv_conf(dns)))
+            fs::write(dir.hostname(), format!("{}\n", record.config.hostname))?;
+            record.config.dns.iter().try_for_each(|dns| fs::write(dir.resolv_conf(), resolv_conf(dns)))
         };
-        written().map_err(RuntimeError::io_at("write into", &folder.0))?;
-        save(folder, record).await?;
+        written().map_err(RuntimeError::io_at("write into", &dir.0))?;
+        save(dir, record).await?;
         let limited = record.clone();
         if let Err(error) = blocking(move || pod_cgroup::set_pod_limits(&limited)).await {
             tracing::warn!(pod = record.config.pod.name, %error, "failed to set the limits of the pod's cgroup");
         }
         let program = self.shim_program.path();
         let command = self.config.shim_command.clone();
-        let shim_folder = folder.clone();
-        blocking(move || client::start_shim(&program, &command, &shim_folder, SHIM_START_TIMEOUT))
+        let shim_dir = dir.clone();
+        blocking(move || client::start_shim(&program, &command, &shim_dir, SHIM_START_TIMEOUT))
             .await
             .map_err(RuntimeError::io("start the sandbox"))?;
         if !record.config.host_network {
-            record.addresses = self.config.network.attach(&attachment(record, network_namespace(folder)?)).await?;
+            record.addresses = self.config.network.attach(&attachment(record, network_namespace(dir)?)).await?;
         }
         record.complete = true;
-        save(folder, record).await
+        save(dir, record).await
     }
 
     /// Ends the processes of a sandbox and frees its addresses. Its record and its containers' records stay.
@@ -147,11 +147,11 @@ impl Sandboxes {
             return Ok(());
         }
         // A CNI plugin may have to undo something inside the pod's network namespace, so it is kept until then.
-        let namespace = network_namespace(&sandbox.folder)?.filter(|_| sandbox.is_alive()).and_then(|path| File::open(path).ok());
-        sandbox::end_processes(&sandbox.folder, &sandbox.record).await.map_err(RuntimeError::io("stop the sandbox"))?;
-        let folder = sandbox.folder.clone();
+        let namespace = network_namespace(&sandbox.dir)?.filter(|_| sandbox.is_alive()).and_then(|path| File::open(path).ok());
+        sandbox::end_processes(&sandbox.dir, &sandbox.record).await.map_err(RuntimeError::io("stop the sandbox"))?;
+        let dir = sandbox.dir.clone();
         let clock = self.config.clock.clone();
-        let recorded = blocking(move || sandbox::record_unknown_exits(&folder, &*clock)).await;
+        let recorded = blocking(move || sandbox::record_unknown_exits(&dir, &*clock)).await;
         recorded.map_err(RuntimeError::io("record the containers' exits"))?;
         self.disconnect(&sandbox.record, namespace).await?;
         self.replace_record(sandbox, SandboxRecord { stopped: true, ..sandbox.record.clone() }).await
@@ -159,9 +159,9 @@ impl Sandboxes {
 
     /// Changes the record of a sandbox, on disk and in memory.
     pub async fn replace_record(&self, sandbox: &Sandbox, record: SandboxRecord) -> Result<(), RuntimeError> {
-        save(&sandbox.folder, &record).await?;
+        save(&sandbox.dir, &record).await?;
         let id = &sandbox.record.id;
-        let changed = Arc::new(self.adopt(sandbox.folder.clone(), record).await);
+        let changed = Arc::new(self.adopt(sandbox.dir.clone(), record).await);
         for other in self.containers.lock().values_mut() {
             if other.record.id == *id {
                 *other = changed.clone();
@@ -176,7 +176,7 @@ impl Sandboxes {
     pub async fn remove(&self, sandbox: &Sandbox) -> Result<(), RuntimeError> {
         let id = &sandbox.record.id;
         self.stop(sandbox).await?;
-        self.remove_files(&sandbox.folder).await?;
+        self.remove_files(&sandbox.dir).await?;
         self.containers.lock().retain(|_, other| other.record.id != *id);
         self.sandboxes.lock().remove(id);
         Ok(())
@@ -185,19 +185,19 @@ impl Sandboxes {
     /// Adopts the complete sandboxes of an earlier process and removes the others with all that belongs to them. A sandbox that
     /// cannot be read or removed does not delay the other pods: [`Sandboxes::retry_adoption`] tries it again.
     pub async fn adopt_all(&self) -> Result<(), RuntimeError> {
-        for folder in self.folders()? {
-            if let Err(error) = self.adopt_or_remove(&folder).await {
-                tracing::warn!(folder = %folder.0.display(), %error, "failed to adopt or remove a sandbox; retrying later");
-                self.unadopted.lock().insert(folder.0);
+        for dir in self.dirs()? {
+            if let Err(error) = self.adopt_or_remove(&dir).await {
+                tracing::warn!(dir = %dir.0.display(), %error, "failed to adopt or remove a sandbox; retrying later");
+                self.unadopted.lock().insert(dir.0);
             }
         }
         let mut containers = BTreeSet::new();
-        for folder in self.folders()? {
-            match sandbox::container_names(&folder) {
+        for dir in self.dirs()? {
+            match sandbox::container_names(&dir) {
                 Ok(names) => containers.extend(names),
                 // These containers may use any image and any address, so nothing is released.
                 Err(error) => {
-                    tracing::warn!(folder = %folder.0.display(), %error, "failed to list the containers of a sandbox");
+                    tracing::warn!(dir = %dir.0.display(), %error, "failed to list the containers of a sandbox");
                     return Ok(());
                 }
             }
@@ -207,7 +207,7 @@ impl Sandboxes {
             let sandboxes = self.sandboxes.lock();
             sandboxes.values().filter(|sandbox| !sandbox.record.stopped).map(|sandbox| sandbox.record.id.clone()).collect()
         };
-        // The name of a sandbox's folder is its id.
+        // The name of a sandbox's directory is its id.
         let unadopted = self.unadopted.lock().clone();
         connected.extend(unadopted.iter().filter_map(|path| Some(path.file_name()?.to_string_lossy().into_owned())));
         Ok(self.config.network.retain(&connected).await?)
@@ -217,41 +217,40 @@ impl Sandboxes {
     pub async fn retry_adoption(&self) {
         let unadopted = self.unadopted.lock().clone();
         for path in unadopted {
-            match self.adopt_or_remove(&SandboxFolder(path.clone())).await {
+            match self.adopt_or_remove(&SandboxDir(path.clone())).await {
                 Ok(()) => drop(self.unadopted.lock().remove(&path)),
                 Err(error) => {
-                    tracing::debug!(folder = %path.display(), %error, "failed to adopt or remove a sandbox again; retrying");
+                    tracing::debug!(dir = %path.display(), %error, "failed to adopt or remove a sandbox again; retrying");
                 }
             }
         }
     }
 
-    fn folders(&self) -> Result<Vec<SandboxFolder>, RuntimeError> {
-        let folder = self.config.data_dir.join("sandboxes");
-        let list = || fs::read_dir(&folder)?.map(|entry| Ok(SandboxFolder(entry?.path()))).collect::<io::Result<Vec<_>>>();
-        list().map_err(RuntimeError::io_at("list", &folder))
+    fn dirs(&self) -> Result<Vec<SandboxDir>, RuntimeError> {
+        let dir = self.config.data_dir.join("sandboxes");
+        let list = || fs::read_dir(&dir)?.map(|entry| Ok(SandboxDir(entry?.path()))).collect::<io::Result<Vec<_>>>();
+        list().map_err(RuntimeError::io_at("list", &dir))
     }
 
-    async fn adopt_or_remove(&self, folder: &SandboxFolder) -> Result<(), RuntimeError> {
-        let record: Option<SandboxRecord> =
-            state::load(&folder.record()).map_err(RuntimeError::io_at("read", &folder.record()))?;
+    async fn adopt_or_remove(&self, dir: &SandboxDir) -> Result<(), RuntimeError> {
+        let record: Option<SandboxRecord> = state::load(&dir.record()).map_err(RuntimeError::io_at("read", &dir.record()))?;
         let Some(record) = record else {
-            return remove_tree(&folder.0).map_err(RuntimeError::io_at("remove", &folder.0));
+            return remove_tree(&dir.0).map_err(RuntimeError::io_at("remove", &dir.0));
         };
         if !record.complete {
             tracing::info!(sandbox = record.id, "removing an incomplete sandbox");
-            return self.destroy(folder, &record).await;
+            return self.destroy(dir, &record).await;
         }
-        let records = sandbox::container_records(folder).map_err(RuntimeError::io_at("read", &folder.0))?;
+        let records = sandbox::container_records(dir).map_err(RuntimeError::io_at("read", &dir.0))?;
         // `create_container` never returned the id of a container without a record.
-        for name in sandbox::container_names(folder).map_err(RuntimeError::io_at("list", &folder.0))? {
+        for name in sandbox::container_names(dir).map_err(RuntimeError::io_at("list", &dir.0))? {
             if !records.iter().any(|record| record.id == name) {
-                remove_tree(&folder.container(&name).0).map_err(RuntimeError::io_at("remove", &folder.0))?;
+                remove_tree(&dir.container(&name).0).map_err(RuntimeError::io_at("remove", &dir.0))?;
             }
         }
-        let sandbox = Arc::new(self.adopt(folder.clone(), record).await);
+        let sandbox = Arc::new(self.adopt(dir.clone(), record).await);
         if sandbox.is_alive() && !sandbox.record.config.host_network {
-            let attachment = attachment(&sandbox.record, network_namespace(folder)?);
+            let attachment = attachment(&sandbox.record, network_namespace(dir)?);
             if let Err(error) = self.config.network.adopt(&attachment).await {
                 tracing::warn!(pod = attachment.pod.name, %error, "failed to take over the network of a running pod");
             }
@@ -261,23 +260,23 @@ impl Sandboxes {
         Ok(())
     }
 
-    async fn adopt(&self, folder: SandboxFolder, record: SandboxRecord) -> Sandbox {
-        Sandbox::adopt(folder, record, self.events.clone(), self.config.clock.clone()).await
+    async fn adopt(&self, dir: SandboxDir, record: SandboxRecord) -> Sandbox {
+        Sandbox::adopt(dir, record, self.events.clone(), self.config.clock.clone()).await
     }
 
-    /// Ends the processes of a sandbox and removes its folder, its network and its uses of images.
-    async fn destroy(&self, folder: &SandboxFolder, record: &SandboxRecord) -> Result<(), RuntimeError> {
-        sandbox::end_processes(folder, record).await.map_err(RuntimeError::io("stop the sandbox"))?;
+    /// Ends the processes of a sandbox and removes its directory, its network and its uses of images.
+    async fn destroy(&self, dir: &SandboxDir, record: &SandboxRecord) -> Result<(), RuntimeError> {
+        sandbox::end_processes(dir, record).await.map_err(RuntimeError::io("stop the sandbox"))?;
         self.disconnect(record, None).await?;
-        self.remove_files(folder).await
+        self.remove_files(dir).await
     }
 
-    async fn remove_files(&self, folder: &SandboxFolder) -> Result<(), RuntimeError> {
-        for name in sandbox::container_names(folder).map_err(RuntimeError::io_at("list", &folder.0))? {
+    async fn remove_files(&self, dir: &SandboxDir) -> Result<(), RuntimeError> {
+        for name in sandbox::container_names(dir).map_err(RuntimeError::io_at("list", &dir.0))? {
             self.images.remove_use(&name)?;
         }
-        let path = folder.0.clone();
-        blocking(move || remove_tree(&path)).await.map_err(RuntimeError::io_at("remove", &folder.0))
+        let path = dir.0.clone();
+        blocking(move || remove_tree(&path)).await.map_err(RuntimeError::io_at("remove", &dir.0))
     }
 
     async fn disconnect(&self, record: &SandboxRecord, namespace: Option<File>) -> Result<(), RuntimeError> {
@@ -299,15 +298,15 @@ impl Sandboxes {
     }
 }
 
-async fn save(folder: &SandboxFolder, record: &SandboxRecord) -> Result<(), RuntimeError> {
-    let path = folder.record();
+async fn save(dir: &SandboxDir, record: &SandboxRecord) -> Result<(), RuntimeError> {
+    let path = dir.record();
     let record = record.clone();
-    blocking(move || state::save(&path, &record)).await.map_err(RuntimeError::io_at("write into", &folder.0))
+    blocking(move || state::save(&path, &record)).await.map_err(RuntimeError::io_at("write into", &dir.0))
 }
 
 /// The network namespace of a sandbox whose shim runs. After the shim has exited, another process may have its number.
-fn network_namespace(folder: &SandboxFolder) -> Result<Option<PathBuf>, RuntimeError> {
-    let shim: Option<ShimRecord> = state::load(&folder.shim_record()).map_err(RuntimeError::io_at("read", &folder.0))?;
+fn network_namespace(dir: &SandboxDir) -> Result<Option<PathBuf>, RuntimeError> {
+    let shim: Option<ShimRecord> = state::load(&dir.shim_record()).map_err(RuntimeError::io_at("read", &dir.0))?;
     Ok(shim.map(|shim| PathBuf::from(format!("/proc/{}/ns/net", shim.process))))
 }
 

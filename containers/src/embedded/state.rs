@@ -36,8 +36,8 @@ pub struct SandboxRecord {
     pub created_at: Timestamp,
     /// The cgroup above those of the containers, absolute in each hierarchy. Its parent is the pod's.
     pub cgroup: PathBuf,
-    /// Outside the pod's, so that the shim uses nothing of the pod's limits. `None` for a sandbox of Trireme 0.3 or earlier, whose
-    /// shim is below `cgroup`.
+    /// Outside the pod's, so that the shim uses nothing of the pod's limits. `None` for a sandbox of Trireme 0.3 or earlier,
+    /// whose shim is below `cgroup`.
     #[serde(default)]
     pub shim_cgroup: Option<PathBuf>,
     /// Empty until the network is set up. Always empty for pods on the node's network.
@@ -82,9 +82,10 @@ pub struct ContainerRecord {
     pub image_id: String,
     pub image_reference: String,
     pub defaults: ProcessDefaults,
-    /// The folder of `layers`.
-    pub layers_folder: PathBuf,
-    /// The names of the layers' folders, the topmost first, as overlayfs expects them.
+    /// The directory of `layers`.
+    #[serde(rename = "layers_folder")]
+    pub layers_dir: PathBuf,
+    /// The names of the layers' directories, the topmost first, as overlayfs expects them.
     pub layers: Vec<String>,
     pub cgroup: PathBuf,
     pub log_path: PathBuf,
@@ -112,9 +113,9 @@ pub struct RunRecord {
 
 /// The paths of a sandbox.
 #[derive(Clone, Debug)]
-pub struct SandboxFolder(pub PathBuf);
+pub struct SandboxDir(pub PathBuf);
 
-impl SandboxFolder {
+impl SandboxDir {
     pub fn record(&self) -> PathBuf {
         self.0.join("sandbox.json")
     }
@@ -131,8 +132,8 @@ impl SandboxFolder {
         self.0.join("containers")
     }
 
-    pub fn container(&self, id: &str) -> ContainerFolder {
-        ContainerFolder(self.containers().join(id))
+    pub fn container(&self, id: &str) -> ContainerDir {
+        ContainerDir(self.containers().join(id))
     }
 
     pub fn handler_state(&self) -> PathBuf {
@@ -152,11 +153,11 @@ impl SandboxFolder {
     }
 }
 
-/// The paths of a container. The folder is its OCI bundle.
+/// The paths of a container. The directory is its OCI bundle.
 #[derive(Clone, Debug)]
-pub struct ContainerFolder(pub PathBuf);
+pub struct ContainerDir(pub PathBuf);
 
-impl ContainerFolder {
+impl ContainerDir {
     pub fn record(&self) -> PathBuf {
         self.0.join("container.json")
     }
@@ -204,11 +205,11 @@ mod tests {
     /// The fixtures are the files of a pod that the released binary has started.
     #[test]
     fn the_records_of_format_1_are_read() {
-        let folder = SandboxFolder(std::env::current_dir().unwrap().join("tests/format-1"));
-        let sandbox: SandboxRecord = load(&folder.record()).unwrap().unwrap();
+        let dir = SandboxDir(std::env::current_dir().unwrap().join("tests/format-1"));
+        let sandbox: SandboxRecord = load(&dir.record()).unwrap().unwrap();
         assert!(sandbox.complete && sandbox.handler_program.is_none() && sandbox.config.user_namespace.is_none());
-        assert!(load::<ShimRecord>(&folder.shim_record()).unwrap().unwrap().user_namespace.is_none());
-        let container = ContainerFolder(folder.0);
+        assert!(load::<ShimRecord>(&dir.shim_record()).unwrap().unwrap().user_namespace.is_none());
+        let container = ContainerDir(dir.0);
         let record: ContainerRecord = load(&container.record()).unwrap().unwrap();
         assert_eq!((record.config.name.as_str(), record.config.mounts.len()), ("web", 3));
         assert!(load::<RunRecord>(&container.run_record()).unwrap().unwrap().started_at.is_some());

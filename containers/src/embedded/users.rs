@@ -39,7 +39,7 @@ impl Accounts {
         Ok(Accounts { passwd: read_inside(root, Path::new("etc/passwd"))?, group: read_inside(root, Path::new("etc/group"))? })
     }
 
-    /// The user's home folder by the `/etc/passwd` that one of these volumes puts over the image's, if one does. Pods with an
+    /// The user's home directory by the `/etc/passwd` that one of these volumes puts over the image's, if one does. Pods with an
     /// arbitrary user bring such a file.
     pub fn home_in_volumes(mounts: &[Mount], user: u32) -> Option<String> {
         let covering =

@@ -1,4 +1,4 @@
-//! Loads images from an OCI layout folder, or from an OCI or `docker save` archive (plain, gzip or zstd).
+//! Loads images from an OCI layout directory, or from an OCI or `docker save` archive (plain, gzip or zstd).
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -14,7 +14,7 @@ use super::{
     ImageError,
     manifest::{Descriptor, Document, MAX_DOCUMENT_BYTES, MAX_INDEX_DEPTH, Manifest, choose_for_this_machine, nested_too_deeply},
     reference::{ImageReference, is_sha256},
-    store::{ImageConfiguration, ImageRecord, ImageStore, TemporaryFolder},
+    store::{ImageConfiguration, ImageRecord, ImageStore, TemporaryDir},
     stream::{HashingReader, TarPadding, decompress, digest_of},
 };
 
@@ -49,9 +49,9 @@ impl ImageStore {
 
     fn open_files(&self, file: &Path) -> Result<Box<dyn ImageFiles>, ImageError> {
         let files: Box<dyn ImageFiles> = if file.is_dir() {
-            Box::new(Folder { root: file.to_owned() })
+            Box::new(Directory { root: file.to_owned() })
         } else {
-            Box::new(ArchiveFiles::extract(file, self.temporary_folder()?)?)
+            Box::new(ArchiveFiles::extract(file, self.temporary_dir()?)?)
         };
         if files.has("index.json") || files.has("manifest.json") { Ok(files) } else { Err(no_archive()) }
     }
@@ -151,11 +151,11 @@ trait ImageFiles {
     fn open(&self, name: &str) -> Result<File, ImageError>;
 }
 
-struct Folder {
+struct Directory {
     root: PathBuf,
 }
 
-impl ImageFiles for Folder {
+impl ImageFiles for Directory {
     fn has(&self, name: &str) -> bool {
         self.root.join(name).is_file()
     }
@@ -168,13 +168,13 @@ impl ImageFiles for Folder {
 
 /// The regular files of an archive, extracted under numbers. The names in the archive are never used as paths.
 struct ArchiveFiles {
-    _folder: TemporaryFolder,
+    _dir: TemporaryDir,
     files: HashMap<PathBuf, PathBuf>,
     links: HashMap<PathBuf, PathBuf>,
 }
 
 impl ArchiveFiles {
-    fn extract(archive: &Path, folder: TemporaryFolder) -> Result<ArchiveFiles, ImageError> {
+    fn extract(archive: &Path, dir: TemporaryDir) -> Result<ArchiveFiles, ImageError> {
         let read_archive = || format!("read {}", archive.display());
         let file = File::open(archive).map_err(ImageError::io_at("open", archive))?;
         let mut tar = Archive::new(TarPadding::new(decompress(file).map_err(ImageError::io(read_archive()))?));
@@ -189,7 +189,7 @@ impl ArchiveFiles {
             let name = relative_path(&entry.path().map_err(ImageError::io(read_archive()))?)?;
             match entry.header().entry_type() {
                 EntryType::Regular | EntryType::Continuous => {
-                    let path = folder.path.join(files.len().to_string());
+                    let path = dir.path.join(files.len().to_string());
                     let mut copy = File::create(&path).map_err(ImageError::io_at("create", &path))?;
                     io::copy(&mut entry, &mut copy).map_err(ImageError::io_at("write", &path))?;
                     files.insert(name, path);
@@ -203,7 +203,7 @@ impl ArchiveFiles {
                 _ => {}
             }
         }
-        Ok(ArchiveFiles { _folder: folder, files, links })
+        Ok(ArchiveFiles { _dir: dir, files, links })
     }
 
     fn find(&self, name: &str) -> Option<&PathBuf> {

@@ -18,7 +18,7 @@ use nix::{
 };
 use xattr::FileExt;
 
-/// With the value `y`, a folder hides what lower layers have in it.
+/// With the value `y`, a directory hides what lower layers have in it.
 pub(super) const OPAQUE_ATTRIBUTE: &str = "trusted.overlay.opaque";
 
 #[derive(Clone)]

@@ -34,7 +34,7 @@ impl LayerBuilder {
         self.raw(path, header, content)
     }
 
-    pub fn folder(self, path: &str, mode: u32) -> io::Result<LayerBuilder> {
+    pub fn dir(self, path: &str, mode: u32) -> io::Result<LayerBuilder> {
         self.raw(path, header(EntryType::Directory, mode), &[])
     }
 
@@ -54,9 +54,9 @@ impl LayerBuilder {
         self.file(&hidden.to_string_lossy(), &[], 0o644)
     }
 
-    /// Hides everything that lower layers have in the folder.
-    pub fn opaque(self, folder: &str) -> io::Result<LayerBuilder> {
-        self.file(&format!("{folder}/.wh..wh..opq"), &[], 0o644)
+    /// Hides everything that lower layers have in the directory.
+    pub fn opaque(self, dir: &str) -> io::Result<LayerBuilder> {
+        self.file(&format!("{dir}/.wh..wh..opq"), &[], 0o644)
     }
 
     /// Adds an entry under exactly this name, so that tests can write malicious archives.
@@ -123,10 +123,10 @@ impl ImageBuilder {
         tar.finish()
     }
 
-    /// Writes an OCI layout into a new folder. Its layers are compressed with gzip.
-    pub fn write_layout(&self, folder: &Path, reference: &str) -> io::Result<()> {
+    /// Writes an OCI layout into a new directory. Its layers are compressed with gzip.
+    pub fn write_layout(&self, dir: &Path, reference: &str) -> io::Result<()> {
         for (name, content) in self.layout(reference)? {
-            let path = folder.join(name);
+            let path = dir.join(name);
             if let Some(parent) = path.parent() {
                 fs::create_dir_all(parent)?;
             }
@@ -188,10 +188,10 @@ impl ImageBuilder {
 /// An image with a statically linked busybox (Debian's and Ubuntu's package `busybox-static`) and links for its commands.
 pub fn busybox_image(busybox: &Path) -> io::Result<ImageBuilder> {
     let mut layer = LayerBuilder::default();
-    for (folder, mode) in
+    for (dir, mode) in
         [("bin", 0o755), ("etc", 0o755), ("tmp", 0o1777), ("root", 0o700), ("proc", 0o755), ("sys", 0o755), ("dev", 0o755)]
     {
-        layer = layer.folder(folder, mode)?;
+        layer = layer.dir(dir, mode)?;
     }
     layer = layer.file("bin/busybox", &fs::read(busybox)?, 0o755)?;
     for command in [

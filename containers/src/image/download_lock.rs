@@ -1,5 +1,5 @@
-//! Lets one process download a layer while the others that share the store wait. The lock only saves traffic: adding a layer twice
-//! does no harm.
+//! Lets one process download a layer while the others that share the store wait. The lock only saves traffic: adding a layer
+//! twice does no harm.
 
 use std::{
     fs::{self, File, TryLockError},
@@ -75,8 +75,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_frozen_holder_loses_the_lock() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("layer");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("layer");
         let progress = Progress::default();
         let layers = progress.start([10].into_iter());
         let frozen = DownloadLock::acquire(&path, &layers[0]).await.unwrap();

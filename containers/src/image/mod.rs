@@ -4,7 +4,7 @@ mod archive;
 mod attributes;
 pub mod build;
 mod download_lock;
-mod implicit_folders;
+mod implicit_dirs;
 mod layers;
 mod manifest;
 mod mount;
@@ -22,7 +22,7 @@ mod unpack;
 use std::{io, path::Path};
 
 pub use reference::{ImageReference, ReferenceError};
-pub use registry::{CONFIG_FOLDERS, Proxies, RegistryOptions};
+pub use registry::{CONFIG_DIRS, Proxies, RegistryOptions};
 pub use store::{ImageConfiguration, ImageRecord, ImageStore, ProcessDefaults};
 pub use unpack::UnpackError;
 

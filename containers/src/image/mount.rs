@@ -13,18 +13,18 @@ use nix::{
 use super::{ImageError, store::ImageStore};
 use crate::overlay::mount_layers;
 
-/// overlayfs needs two layers if none is writable, and an image may have none. Relative to the folder of all layers.
+/// overlayfs needs two layers if none is writable, and an image may have none. Relative to the directory of all layers.
 const EMPTY_LAYERS: [&str; 2] = ["../empty/1", "../empty/2"];
 
 impl ImageStore {
-    /// Mounts an image on `target`. Its layers stay until the folder that contains `target` is removed. Blocking.
+    /// Mounts an image on `target`. Its layers stay until the directory that contains `target` is removed. Blocking.
     pub fn mount(&self, id: &str, target: &Path) -> Result<(), ImageError> {
         self.add_use_by_file(&target.with_extension("image"), id)?;
         let names = self.layer_names(id, &self.configuration(id)?.rootfs.diff_ids);
-        let empty = EMPTY_LAYERS.map(|name| self.layers_folder().join(name));
-        let layers: Vec<PathBuf> = names.iter().map(|name| self.layers_folder().join(name)).chain(empty.clone()).collect();
+        let empty = EMPTY_LAYERS.map(|name| self.layers_dir().join(name));
+        let layers: Vec<PathBuf> = names.iter().map(|name| self.layers_dir().join(name)).chain(empty.clone()).collect();
         let attach = || {
-            // Gives this thread a current folder of its own.
+            // Gives this thread a current directory of its own.
             unshare(CloneFlags::CLONE_FS)?;
             empty.iter().try_for_each(fs::create_dir_all)?;
             mount_layers(&layers, &[], target, MsFlags::MS_RDONLY | MsFlags::MS_NODEV | MsFlags::MS_NOSUID)

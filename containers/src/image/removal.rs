@@ -69,8 +69,8 @@ impl ImageStore {
         images.extend(listed.into_iter().map(|record| record.id));
         needed.extend(images.iter().map(|id| Self::top_layer_name(id)));
         // A layer is moved away first. After a crash, half of a layer under its own name would count as complete.
-        let garbage = self.temporary_folder()?;
-        for (number, layer) in entries(&self.layers_folder())?.iter().enumerate() {
+        let garbage = self.temporary_dir()?;
+        for (number, layer) in entries(&self.layers_dir())?.iter().enumerate() {
             if !needed.contains(&*layer.file_stem().unwrap_or_default().to_string_lossy()) {
                 fs::rename(layer, garbage.path.join(number.to_string())).map_err(ImageError::io_at("remove", layer))?;
             }

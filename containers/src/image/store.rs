@@ -1,4 +1,4 @@
-//! The store of images on a machine. Several node agents may share one folder.
+//! The store of images on a machine. Several node agents may share one directory.
 //!
 //! ```text
 //! index.json              the images by id, with their references
@@ -7,8 +7,8 @@
 //! blobs/sha256/<hex>      image configurations
 //! layers/<hex>            unpacked layers by diffID (its first 32 digits: overlayfs limits the length of its options)
 //! layers/<hex>.size       the size of a layer's files
-//! layers/<hex>.implicit   the folders that a layer has no entry for, if there are any
-//! layers/t<hex>           by image id: the owners and modes of such folders, if they differ from the default
+//! layers/<hex>.implicit   the directories that a layer has no entry for, if there are any
+//! layers/t<hex>           by image id: the owners and modes of such directories, if they differ from the default
 //! downloads/<hex>         locked while a process downloads the layer
 //! uses/<owner>/<id>       the image of each container: its layers are not deleted
 //! uses/.links/<hex>       links to such files elsewhere, for the images of volumes
@@ -72,7 +72,7 @@ pub struct ImageConfiguration {
 }
 
 impl ImageConfiguration {
-    /// Parses an image's configuration. Its `rootfs.diff_ids` become names of folders.
+    /// Parses an image's configuration. Its `rootfs.diff_ids` become names of directories.
     ///
     /// # Errors
     /// If the text is not an image configuration, or a layer's name is not a sha256 digest.
@@ -100,7 +100,7 @@ pub struct ProcessDefaults {
     pub cmd: Option<Vec<String>>,
     pub working_dir: Option<String>,
     pub stop_signal: Option<String>,
-    /// The keys are the folders of the image's `VOLUME` lines. The values mean nothing.
+    /// The keys are the directories of the image's `VOLUME` lines. The values mean nothing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub volumes: Option<BTreeMap<String, serde_json::Value>>,
 }
@@ -122,7 +122,7 @@ pub(super) struct Index {
 #[derive(Clone)]
 pub struct ImageStore {
     pub(super) root: Arc<PathBuf>,
-    /// The name of this agent's folder under `uses`.
+    /// The name of this agent's directory under `uses`.
     owner: Arc<str>,
     /// The pulls of this process, by their canonical references.
     pub(super) pulls: Arc<Mutex<HashMap<String, Weak<Progress>>>>,
@@ -138,8 +138,8 @@ pub(super) struct ContentGuard {
 impl ImageStore {
     /// Opens or creates the store. `owner` is the name of this agent among those that share the store.
     pub fn open(root: &Path, owner: &str) -> Result<ImageStore, ImageError> {
-        for folder in ["blobs/sha256", "downloads", "layers", "uses", "temporary"] {
-            let path = root.join(folder);
+        for dir in ["blobs/sha256", "downloads", "layers", "uses", "temporary"] {
+            let path = root.join(dir);
             fs::create_dir_all(&path).map_err(ImageError::io_at("create", &path))?;
         }
         let uses = root.join("uses").join(owner);
@@ -151,12 +151,12 @@ impl ImageStore {
         Ok(store)
     }
 
-    /// The folder of all layers. The folder of one layer is [`ImageStore::layer_name`] in it.
-    pub fn layers_folder(&self) -> PathBuf {
+    /// The directory of all layers. The directory of one layer is [`ImageStore::layer_name`] in it.
+    pub fn layers_dir(&self) -> PathBuf {
         self.root.join("layers")
     }
 
-    /// The name of a layer's folder in [`ImageStore::layers_folder`].
+    /// The name of a layer's directory in [`ImageStore::layers_dir`].
     pub fn layer_name(diff_id: &str) -> String {
         hex_of(diff_id).chars().take(32).collect()
     }
@@ -226,9 +226,9 @@ impl ImageStore {
 
     /// Removes the uses of this agent's containers that are not in the set. For the start after a crash.
     pub fn retain_uses(&self, containers: &BTreeSet<String>) -> Result<(), ImageError> {
-        let folder = self.root.join("uses").join(&*self.owner);
-        for entry in fs::read_dir(&folder).map_err(ImageError::io_at("list", &folder))? {
-            let name = entry.map_err(ImageError::io_at("list", &folder))?.file_name();
+        let dir = self.root.join("uses").join(&*self.owner);
+        for entry in fs::read_dir(&dir).map_err(ImageError::io_at("list", &dir))? {
+            let name = entry.map_err(ImageError::io_at("list", &dir))?.file_name();
             let name = name.to_string_lossy();
             if !containers.contains(&*name) {
                 self.remove_use(&name)?;
@@ -245,11 +245,12 @@ impl ImageStore {
         Ok(ContentGuard { _lock: lock })
     }
 
-    /// Creates an empty folder for work in progress on the store's file system. The folder is deleted when the result is dropped.
-    pub(super) fn temporary_folder(&self) -> Result<TemporaryFolder, ImageError> {
+    /// Creates an empty directory for work in progress on the store's file system. The directory is deleted when the result is
+    /// dropped.
+    pub(super) fn temporary_dir(&self) -> Result<TemporaryDir, ImageError> {
         let path = self.root.join("temporary").join(format!("{}-{}", std::process::id(), uuid::Uuid::new_v4()));
         fs::create_dir_all(&path).map_err(ImageError::io_at("create", &path))?;
-        Ok(TemporaryFolder { path })
+        Ok(TemporaryDir { path })
     }
 
     /// Adds an image to the index under the given names. Other images lose these names.
@@ -295,7 +296,7 @@ impl ImageStore {
         }
     }
 
-    /// Deletes the temporary folders of processes that have exited.
+    /// Deletes the temporary directories of processes that have exited.
     fn remove_leftovers(&self) -> Result<(), ImageError> {
         for path in entries(&self.root.join("temporary"))? {
             let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
@@ -359,11 +360,11 @@ impl From<ImageRecord> for Image {
     }
 }
 
-pub(super) struct TemporaryFolder {
+pub(super) struct TemporaryDir {
     pub path: PathBuf,
 }
 
-impl Drop for TemporaryFolder {
+impl Drop for TemporaryDir {
     fn drop(&mut self) {
         if let Err(error) = remove_tree(&self.path) {
             tracing::warn!(path = %self.path.display(), %error, "failed to remove a temporary directory");
@@ -392,7 +393,7 @@ pub(super) fn open_lock(path: &Path) -> Result<File, ImageError> {
     File::options().create(true).truncate(false).write(true).open(path).map_err(ImageError::io_at("open", path))
 }
 
-pub(super) fn entries(folder: &Path) -> Result<Vec<PathBuf>, ImageError> {
-    let list = || fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>();
-    list().map_err(ImageError::io_at("list", folder))
+pub(super) fn entries(dir: &Path) -> Result<Vec<PathBuf>, ImageError> {
+    let list = || fs::read_dir(dir)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>();
+    list().map_err(ImageError::io_at("list", dir))
 }

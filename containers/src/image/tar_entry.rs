@@ -115,9 +115,9 @@ fn describe<R: Read>(entry: &Entry<'_, R>, headers: &[u8]) -> io::Result<EntryHe
     };
     let path = text("path").unwrap_or_else(|| entry.path_bytes().into_owned());
     let link_target = text("linkpath").or_else(|| entry.link_name_bytes().map(Vec::from)).unwrap_or_default();
-    // The oldest format has no type for folders.
-    let is_old_folder = header.as_old().linkflag == [0] && path.ends_with(b"/");
-    let kind = if is_old_folder { EntryType::Directory } else { header.entry_type() };
+    // The oldest format has no type for directories.
+    let is_old_dir = header.as_old().linkflag == [0] && path.ends_with(b"/");
+    let kind = if is_old_dir { EntryType::Directory } else { header.entry_type() };
     let device = if matches!(kind, EntryType::Char | EntryType::Block) { device_number(header)? } else { 0 };
     Ok(EntryHeader {
         kind,

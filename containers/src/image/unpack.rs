@@ -1,7 +1,7 @@
-//! Unpacks one layer's tar stream into a folder, in the form that overlayfs needs: whiteouts become 0/0 character devices, and
-//! opaque folders get an extended attribute.
+//! Unpacks one layer's tar stream into a directory, in the form that overlayfs needs: whiteouts become 0/0 character devices, and
+//! opaque directories get an extended attribute.
 //!
-//! The archive is not trusted. The kernel resolves every path inside the layer's folder (`openat2` with `RESOLVE_IN_ROOT`), so
+//! The archive is not trusted. The kernel resolves every path inside the layer's directory (`openat2` with `RESOLVE_IN_ROOT`), so
 //! that no symbolic link, absolute name or `..` leads out of it.
 
 use std::{
@@ -49,14 +49,14 @@ const WHITEOUT_META_PREFIX: &[u8] = b".wh..wh.";
 const OPAQUE_MARKER: &[u8] = b".wh..wh..opq";
 const MAX_OPEN_ATTEMPTS: usize = 128;
 const COPY_BUFFER_BYTES: usize = 256 << 10;
-/// Of a folder that has no entry in any layer.
-const IMPLICIT_FOLDER_MODE: Mode = Mode::from_bits_truncate(0o755);
+/// Of a directory that has no entry in any layer.
+const IMPLICIT_DIR_MODE: Mode = Mode::from_bits_truncate(0o755);
 
 pub(super) struct UnpackedLayer {
     /// The size of all files' content.
     pub content_bytes: u64,
-    /// The folders that the archive has no entry for, by their paths without symbolic links.
-    pub implicit_folders: BTreeSet<PathBuf>,
+    /// The directories that the archive has no entry for, by their paths without symbolic links.
+    pub implicit_dirs: BTreeSet<PathBuf>,
 }
 
 /// Unpacks an uncompressed tar stream into `destination`, which must exist and be empty. Needs root, for owners and device nodes.
@@ -66,21 +66,21 @@ pub(super) fn unpack_layer(reader: impl Read, destination: &Path) -> Result<Unpa
     let mut unpacker = Unpacker {
         root,
         parent: None,
-        folder_times: HashMap::new(),
+        dir_times: HashMap::new(),
         buffer: vec![0; COPY_BUFFER_BYTES],
-        layer: UnpackedLayer { content_bytes: 0, implicit_folders: BTreeSet::new() },
+        layer: UnpackedLayer { content_bytes: 0, implicit_dirs: BTreeSet::new() },
     };
     for_each_entry(reader, UnpackError::Archive, |header, content| unpacker.entry(header, content))?;
-    unpacker.set_folder_times()?;
+    unpacker.set_dir_times()?;
     Ok(unpacker.layer)
 }
 
 struct Unpacker {
     root: OwnedFd,
-    /// The folder of the previous entry. Most entries are in the same folder as the one before.
+    /// The directory of the previous entry. Most entries are in the same directory as the one before.
     parent: Option<(PathBuf, OwnedFd)>,
-    /// Applied at the end, since adding a file changes its folder's time.
-    folder_times: HashMap<PathBuf, TimeSpec>,
+    /// Applied at the end, since adding a file changes its directory's time.
+    dir_times: HashMap<PathBuf, TimeSpec>,
     buffer: Vec<u8>,
     layer: UnpackedLayer,
 }
@@ -90,14 +90,14 @@ impl Unpacker {
         let EntryHeader { kind, path: raw, link_target, device, attributes } = header;
         let path = relative(&raw)?;
         let Some(name) = path.file_name().map(OsStr::to_owned) else {
-            return self.root_folder(attributes, kind, &raw);
+            return self.root_dir(attributes, kind, &raw);
         };
         let parent_path = path.parent().map(Path::to_owned).unwrap_or_default();
         self.open_parent(&parent_path)?;
 
         if name.as_bytes() == OPAQUE_MARKER {
-            let folder = self.reopen_folder(&parent_path)?;
-            return folder.set_xattr(OPAQUE_ATTRIBUTE, b"y").map_err(io_entry_error("mark as opaque", &parent_path));
+            let dir = self.reopen_dir(&parent_path)?;
+            return dir.set_xattr(OPAQUE_ATTRIBUTE, b"y").map_err(io_entry_error("mark as opaque", &parent_path));
         }
         if name.as_bytes().starts_with(WHITEOUT_META_PREFIX) {
             return Ok(());
@@ -106,7 +106,7 @@ impl Unpacker {
             return self.whiteout(&path, OsStr::from_bytes(hidden));
         }
         match kind {
-            EntryType::Directory => self.folder(&path, &name, attributes),
+            EntryType::Directory => self.dir(&path, &name, attributes),
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => self.file(&path, &name, content, attributes),
             EntryType::Symlink => {
                 let target = non_empty(link_target, &path)?;
@@ -124,29 +124,29 @@ impl Unpacker {
         }
     }
 
-    fn root_folder(&mut self, attributes: Attributes, kind: EntryType, raw: &Path) -> Result<(), UnpackError> {
+    fn root_dir(&mut self, attributes: Attributes, kind: EntryType, raw: &Path) -> Result<(), UnpackError> {
         if kind != EntryType::Directory {
             return Err(UnpackError::Refused { path: raw.to_owned(), problem: "the root must be a directory" });
         }
-        let folder = self.reopen_folder(Path::new(""))?;
-        attributes.apply(&folder).map_err(io_entry_error("set the attributes of", raw))?;
-        self.folder_times.insert(PathBuf::new(), attributes.modified);
+        let dir = self.reopen_dir(Path::new(""))?;
+        attributes.apply(&dir).map_err(io_entry_error("set the attributes of", raw))?;
+        self.dir_times.insert(PathBuf::new(), attributes.modified);
         Ok(())
     }
 
-    fn folder(&mut self, path: &Path, name: &OsStr, attributes: Attributes) -> Result<(), UnpackError> {
+    fn dir(&mut self, path: &Path, name: &OsStr, attributes: Attributes) -> Result<(), UnpackError> {
         let there = self.stat(name).map_err(entry_error("stat", path))?;
-        if !there.is_some_and(|stat| is_folder(&stat)) {
+        if !there.is_some_and(|stat| is_dir(&stat)) {
             self.remove_existing(path, name)?;
             mkdirat(self.parent_fd(), name, Mode::S_IRWXU).map_err(entry_error("create", path))?;
         }
         let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-        let folder = File::from(openat(self.parent_fd(), name, flags, Mode::empty()).map_err(entry_error("open", path))?);
-        attributes.apply(&folder).map_err(io_entry_error("set the attributes of", path))?;
-        self.folder_times.insert(path.to_owned(), attributes.modified);
-        if !self.layer.implicit_folders.is_empty() {
-            let real = self.real_path(&folder).map_err(io_entry_error("resolve", path))?;
-            self.layer.implicit_folders.remove(&real);
+        let dir = File::from(openat(self.parent_fd(), name, flags, Mode::empty()).map_err(entry_error("open", path))?);
+        attributes.apply(&dir).map_err(io_entry_error("set the attributes of", path))?;
+        self.dir_times.insert(path.to_owned(), attributes.modified);
+        if !self.layer.implicit_dirs.is_empty() {
+            let real = self.real_path(&dir).map_err(io_entry_error("resolve", path))?;
+            self.layer.implicit_dirs.remove(&real);
         }
         Ok(())
     }
@@ -227,55 +227,55 @@ impl Unpacker {
             .map_err(entry_error("set the time of", path))
     }
 
-    /// Opens the entry's folder, and creates missing parts of its path.
+    /// Opens the entry's directory, and creates missing parts of its path.
     fn open_parent(&mut self, path: &Path) -> Result<(), UnpackError> {
         if self.parent.as_ref().is_some_and(|(known, _)| known == path) {
             return Ok(());
         }
-        let folder = match self.open_in_root(path, OFlag::O_PATH) {
-            Err(Errno::ENOENT) => self.create_implicit_folders(path)?,
+        let dir = match self.open_in_root(path, OFlag::O_PATH) {
+            Err(Errno::ENOENT) => self.create_implicit_dirs(path)?,
             found => found.map_err(entry_error("open", path))?,
         };
-        self.parent = Some((path.to_owned(), folder));
+        self.parent = Some((path.to_owned(), dir));
         Ok(())
     }
 
-    fn create_implicit_folders(&mut self, path: &Path) -> Result<OwnedFd, UnpackError> {
+    fn create_implicit_dirs(&mut self, path: &Path) -> Result<OwnedFd, UnpackError> {
         let mut walked = PathBuf::new();
-        let mut folder = self.open_in_root(&walked, OFlag::O_PATH).map_err(entry_error("open", path))?;
+        let mut dir = self.open_in_root(&walked, OFlag::O_PATH).map_err(entry_error("open", path))?;
         for component in path.components() {
             walked.push(component);
-            folder = match self.open_in_root(&walked, OFlag::O_PATH) {
+            dir = match self.open_in_root(&walked, OFlag::O_PATH) {
                 Err(Errno::ENOENT) => {
-                    mkdirat(&folder, component.as_os_str(), Mode::S_IRWXU).map_err(entry_error("create", &walked))?;
-                    let created = self.reopen_folder(&walked)?;
-                    fchmod(&created, IMPLICIT_FOLDER_MODE).map_err(entry_error("set the mode of", &walked))?;
+                    mkdirat(&dir, component.as_os_str(), Mode::S_IRWXU).map_err(entry_error("create", &walked))?;
+                    let created = self.reopen_dir(&walked)?;
+                    fchmod(&created, IMPLICIT_DIR_MODE).map_err(entry_error("set the mode of", &walked))?;
                     let real = self.real_path(&created).map_err(io_entry_error("resolve", &walked))?;
-                    self.layer.implicit_folders.insert(real);
+                    self.layer.implicit_dirs.insert(real);
                     created.into()
                 }
                 found => found.map_err(entry_error("open", &walked))?,
             };
         }
-        Ok(folder)
+        Ok(dir)
     }
 
-    /// Where an open folder is in the layer. Its entry may name it through a symbolic link.
-    fn real_path(&self, folder: &File) -> io::Result<PathBuf> {
+    /// Where an open directory is in the layer. Its entry may name it through a symbolic link.
+    fn real_path(&self, dir: &File) -> io::Result<PathBuf> {
         let root = fs::read_link(descriptor(&self.root))?;
-        Ok(fs::read_link(descriptor(folder))?.strip_prefix(root).map_err(io::Error::other)?.to_owned())
+        Ok(fs::read_link(descriptor(dir))?.strip_prefix(root).map_err(io::Error::other)?.to_owned())
     }
 
     fn open_in_root(&self, path: &Path, flags: OFlag) -> Result<OwnedFd, Errno> {
-        open_folder_in_root(&self.root, path, flags)
+        open_dir_in_root(&self.root, path, flags)
     }
 
-    fn reopen_folder(&self, path: &Path) -> Result<File, UnpackError> {
+    fn reopen_dir(&self, path: &Path) -> Result<File, UnpackError> {
         self.open_in_root(path, OFlag::O_RDONLY).map(File::from).map_err(entry_error("open", path))
     }
 
     fn parent_fd(&self) -> std::os::fd::BorrowedFd<'_> {
-        self.parent.as_ref().map_or(self.root.as_fd(), |(_, folder)| folder.as_fd())
+        self.parent.as_ref().map_or(self.root.as_fd(), |(_, dir)| dir.as_fd())
     }
 
     fn stat(&self, name: &OsStr) -> Result<Option<FileStat>, Errno> {
@@ -289,19 +289,19 @@ impl Unpacker {
     /// Removes what is at the entry's path: the last entry with a name wins.
     fn remove_existing(&mut self, path: &Path, name: &OsStr) -> Result<(), UnpackError> {
         let Some(stat) = self.stat(name).map_err(entry_error("stat", path))? else { return Ok(()) };
-        if is_folder(&stat) {
+        if is_dir(&stat) {
             let existing = descriptor(&self.parent_fd()).join(name);
             remove_tree(&existing).map_err(io_entry_error("replace", path))?;
-            self.folder_times.retain(|folder, _| !folder.starts_with(path));
+            self.dir_times.retain(|dir, _| !dir.starts_with(path));
             return Ok(());
         }
         unlinkat(self.parent_fd(), name, UnlinkatFlags::NoRemoveDir).map_err(entry_error("replace", path))
     }
 
-    fn set_folder_times(&mut self) -> Result<(), UnpackError> {
-        for (path, time) in &self.folder_times {
-            match self.reopen_folder(path) {
-                Ok(folder) => futimens(&folder, time, time).map_err(entry_error("set the time of", path))?,
+    fn set_dir_times(&mut self) -> Result<(), UnpackError> {
+        for (path, time) in &self.dir_times {
+            match self.reopen_dir(path) {
+                Ok(dir) => futimens(&dir, time, time).map_err(entry_error("set the time of", path))?,
                 Err(UnpackError::Entry { cause, .. })
                     if matches!(cause.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {}
                 Err(error) => return Err(error),
@@ -311,8 +311,8 @@ impl Unpacker {
     }
 }
 
-/// Opens a folder as if `root` were the root of the file system. An empty path names the root.
-pub(super) fn open_folder_in_root(root: impl AsFd, path: &Path, flags: OFlag) -> Result<OwnedFd, Errno> {
+/// Opens a directory as if `root` were the root of the file system. An empty path names the root.
+pub(super) fn open_dir_in_root(root: impl AsFd, path: &Path, flags: OFlag) -> Result<OwnedFd, Errno> {
     let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
     let resolve = ResolveFlag::RESOLVE_IN_ROOT | ResolveFlag::RESOLVE_NO_MAGICLINKS;
     let how = OpenHow::new().flags(flags | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC).resolve(resolve);
@@ -321,7 +321,7 @@ pub(super) fn open_folder_in_root(root: impl AsFd, path: &Path, flags: OFlag) ->
     attempts.find(|opened| !matches!(opened, Err(Errno::EAGAIN))).unwrap_or(Err(Errno::EAGAIN))
 }
 
-fn is_folder(stat: &FileStat) -> bool {
+fn is_dir(stat: &FileStat) -> bool {
     SFlag::from_bits_truncate(stat.st_mode & SFlag::S_IFMT.bits()) == SFlag::S_IFDIR
 }
 

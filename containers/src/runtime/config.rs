@@ -1,4 +1,5 @@
-//! What a runtime is told about a sandbox and a container. The embedded runtime stores these types, so a new field needs a default.
+//! What a runtime is told about a sandbox and a container. The embedded runtime stores these types, so a new field needs a
+//! default.
 
 use std::{collections::BTreeMap, net::IpAddr, path::PathBuf};
 
@@ -27,10 +28,10 @@ pub struct SandboxConfig {
     /// The content of `/etc/resolv.conf`. With `None`, the runtime writes no such file.
     pub dns: Option<DnsConfig>,
     pub sysctls: BTreeMap<String, String>,
-    /// The folder of the pod's volumes. `None` if the pod also mounts volumes of other pods.
+    /// The directory of the pod's volumes. `None` if the pod also mounts volumes of other pods.
     #[serde(default)]
     pub volumes_directory: Option<PathBuf>,
-    /// The folder of the containers' log files: `<log_directory>/<container>/<attempt>.log`.
+    /// The directory of the containers' log files: `<log_directory>/<container>/<attempt>.log`.
     pub log_directory: PathBuf,
     pub labels: BTreeMap<String, String>,
     pub annotations: BTreeMap<String, String>,

@@ -463,8 +463,8 @@ impl Runtime for HollowRuntime {
 }
 
 fn write_log(path: &Path, now: Timestamp) -> Result<(), RuntimeError> {
-    if let Some(folder) = path.parent() {
-        std::fs::create_dir_all(folder).map_err(RuntimeError::io_at("create", folder))?;
+    if let Some(dir) = path.parent() {
+        std::fs::create_dir_all(dir).map_err(RuntimeError::io_at("create", dir))?;
     }
     std::fs::write(path, format!("{now} stdout F a hollow container has started\n")).map_err(RuntimeError::io_at("write", path))
 }

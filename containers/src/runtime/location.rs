@@ -11,9 +11,9 @@ pub struct ContainerLocation {
     pub process: u32,
 }
 
-/// The folders may be on different file systems.
+/// The directories may be on different file systems.
 #[derive(Clone, Debug)]
-pub struct StorageFolders {
+pub struct StorageDirs {
     pub images: PathBuf,
     pub writable_layers: PathBuf,
 }

@@ -27,7 +27,7 @@ pub use self::{
     },
     error::{ImageFailure, RuntimeError},
     features::{HandlerFeatures, RuntimeFeatures},
-    location::{ContainerLocation, StorageFolders},
+    location::{ContainerLocation, StorageDirs},
     process::{Connection, ExecOutput, Process, StreamOptions},
     security::{AppArmorProfile, ContainerSecurity, ContainerUser, IdRange, SeccompProfile, SelinuxLabel},
 };
@@ -207,7 +207,8 @@ pub trait Runtime: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Whether pods have no addresses until [`Runtime::update_pod_cidrs`] was called. Some CNI plugins choose addresses themselves.
+    /// Whether pods have no addresses until [`Runtime::update_pod_cidrs`] was called. Some CNI plugins choose addresses
+    /// themselves.
     fn needs_pod_cidrs(&self) -> bool {
         true
     }
@@ -223,8 +224,8 @@ pub trait Runtime: Send + Sync + 'static {
     /// the process detaches from the container.
     async fn attach(&self, id: &str, options: StreamOptions) -> Result<Process, RuntimeError>;
 
-    /// Runs a command in a running container and waits for its end. Kills it after the timeout. Keeps only the first part of a long
-    /// output.
+    /// Runs a command in a running container and waits for its end. Kills it after the timeout. Keeps only the first part of a
+    /// long output.
     async fn run_command(&self, id: &str, command: &[String], timeout: Duration) -> Result<ExecOutput, RuntimeError>;
 
     /// Connects to a port on localhost in the pod's network namespace.
@@ -246,12 +247,13 @@ pub trait Runtime: Send + Sync + 'static {
         None
     }
 
-    /// Mounts the files of an image read-only on a folder. The caller unmounts it and removes the folder above it. Blocking.
+    /// Mounts the files of an image read-only on a directory. The caller unmounts it and removes the directory above it.
+    /// Blocking.
     fn mount_image(&self, _id: &str, _target: &Path) -> Result<(), RuntimeError> {
         Err(RuntimeError::Unavailable("this runtime cannot mount images".to_owned()))
     }
 
-    /// Loads an image from an OCI layout folder or from a docker or OCI archive, and names it.
+    /// Loads an image from an OCI layout directory or from a docker or OCI archive, and names it.
     async fn load_image(&self, file: &Path, reference: &str) -> Result<Image, RuntimeError>;
 
     /// Loads the images of an archive under `names`, which they have there.
@@ -275,7 +277,7 @@ pub trait Runtime: Send + Sync + 'static {
         Ok(Vec::new())
     }
 
-    /// Finds a running container. The answer does not change while it runs.
+    /// Finds a running container. The response does not change while it runs.
     async fn locate_container(&self, _id: &str) -> Option<(ContainerStatus, ContainerLocation)> {
         None
     }
@@ -285,7 +287,7 @@ pub trait Runtime: Send + Sync + 'static {
         None
     }
 
-    async fn storage_folders(&self) -> Option<StorageFolders> {
+    async fn storage_dirs(&self) -> Option<StorageDirs> {
         None
     }
 

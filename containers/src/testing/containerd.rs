@@ -25,11 +25,11 @@ pub struct Containerd {
 }
 
 impl Containerd {
-    /// Starts it with its data in `folder`, and with busybox under the name `image`. A CNI plugin chooses the addresses of its pods.
-    pub async fn start(folder: &Path, socket: &Path, image: &str) -> Containerd {
+    /// Starts it with its data in `dir`, and with busybox under the name `image`. A CNI plugin chooses the addresses of its pods.
+    pub async fn start(dir: &Path, socket: &Path, image: &str) -> Containerd {
         require_root();
-        let config = write_config(folder, socket);
-        let log = fs::File::create(folder.join("containerd.log")).unwrap();
+        let config = write_config(dir, socket);
+        let log = fs::File::create(dir.join("containerd.log")).unwrap();
         let process = Command::new("containerd").arg("--config").arg(config).stdout(Stdio::null()).stderr(log).spawn();
         let process = process.expect("this test needs the package containerd (apt-get install containerd)");
         let containerd = Containerd { process, socket: socket.to_owned() };
@@ -37,7 +37,7 @@ impl Containerd {
         let busybox = busybox_image(&busybox()).unwrap();
         let pause = busybox.clone().config("Cmd", json!(["sleep", "100000"]));
         for (content, name) in [(&busybox, image), (&pause, PAUSE_IMAGE)] {
-            let archive = folder.join("image.tar");
+            let archive = dir.join("image.tar");
             content.write_docker_archive(&archive, name).unwrap();
             let loaded = runtime.load_image(&archive, name).await.unwrap();
             assert!(loaded.references.iter().any(|reference| reference == name), "{loaded:?}");
@@ -68,20 +68,20 @@ pub fn owner(node: &str) -> Owner {
     Owner { cluster: "test".to_owned(), node: node.to_owned() }
 }
 
-fn write_config(folder: &Path, socket: &Path) -> PathBuf {
+fn write_config(dir: &Path, socket: &Path) -> PathBuf {
     let addresses = json!({
-        "type": "host-local", "subnet": "10.88.0.0/24", "routes": [{ "dst": "0.0.0.0/0" }], "dataDir": folder.join("addresses"),
+        "type": "host-local", "subnet": "10.88.0.0/24", "routes": [{ "dst": "0.0.0.0/0" }], "dataDir": dir.join("addresses"),
     });
     let network = json!({ "cniVersion": "0.4.0", "name": "test", "plugins": [{ "type": "ptp", "ipam": addresses }] });
-    fs::create_dir(folder.join("cni")).unwrap();
-    fs::write(folder.join("cni/test.conflist"), network.to_string()).unwrap();
-    let path = folder.join("config.toml");
-    let folder = folder.display();
+    fs::create_dir(dir.join("cni")).unwrap();
+    fs::write(dir.join("cni/test.conflist"), network.to_string()).unwrap();
+    let path = dir.join("config.toml");
+    let dir = dir.display();
     let socket = socket.display();
     let config = format!(
         "version = 2
-        root = '{folder}/root'
-        state = '{folder}/state'
+        root = '{dir}/root'
+        state = '{dir}/state'
         [grpc]
         address = '{socket}'
         [plugins.'io.containerd.grpc.v1.cri']
@@ -89,7 +89,7 @@ fn write_config(folder: &Path, socket: &Path) -> PathBuf {
         restrict_oom_score_adj = true
         [plugins.'io.containerd.grpc.v1.cri'.cni]
         bin_dir = '/usr/lib/cni'
-        conf_dir = '{folder}/cni'"
+        conf_dir = '{dir}/cni'"
     );
     fs::write(&path, config).unwrap();
     path

@@ -1,4 +1,4 @@
-//! A runtime in a temporary folder, and helpers for tests of real containers.
+//! A runtime in a temporary directory, and helpers for tests of real containers.
 
 pub mod containerd;
 pub mod namespace;
@@ -37,7 +37,7 @@ pub fn busybox() -> PathBuf {
     path
 }
 
-/// The shim's program. cargo puts it into the folder above that of the test binaries.
+/// The shim's program. cargo puts it into the directory above that of the test binaries.
 fn shim() -> PathBuf {
     let test = std::env::current_exe().unwrap();
     let shim = test.parent().and_then(Path::parent).unwrap().join("trireme-shim");
@@ -67,9 +67,9 @@ impl PodNetwork for NoNetwork {
     }
 }
 
-/// The parts of a runtime under test: a folder, a cgroup and a network. Dropping it kills what a failed test left behind.
+/// The parts of a runtime under test: a directory, a cgroup and a network. Dropping it kills what a failed test left behind.
 pub struct RuntimeFixture {
-    pub folder: tempfile::TempDir,
+    pub dir: tempfile::TempDir,
     pub cgroup: PathBuf,
     pub network: Arc<dyn PodNetwork>,
 }
@@ -82,13 +82,13 @@ impl RuntimeFixture {
     pub fn with_network(network: Arc<dyn PodNetwork>) -> RuntimeFixture {
         require_root();
         let cgroup = PathBuf::from(format!("/trireme-test/{}", uuid::Uuid::new_v4().simple()));
-        RuntimeFixture { folder: tempfile::tempdir().unwrap(), cgroup, network }
+        RuntimeFixture { dir: tempfile::tempdir().unwrap(), cgroup, network }
     }
 
     pub async fn open(&self) -> EmbeddedRuntime {
         EmbeddedRuntime::open(EmbeddedConfig {
-            data_dir: self.folder.path().join("runtime"),
-            image_store: self.folder.path().join("images"),
+            data_dir: self.dir.path().join("runtime"),
+            image_store: self.dir.path().join("images"),
             node_name: "node-1".to_owned(),
             cgroup_root: self.cgroup.clone(),
             shim_command: vec![shim().into()],
@@ -103,7 +103,7 @@ impl RuntimeFixture {
     /// A runtime with the busybox image in its store.
     pub async fn open_with_image(&self) -> EmbeddedRuntime {
         let runtime = self.open().await;
-        let archive = self.folder.path().join("busybox.tar");
+        let archive = self.dir.path().join("busybox.tar");
         busybox_image(&busybox()).unwrap().write_docker_archive(&archive, IMAGE).unwrap();
         runtime.load_image(&archive, IMAGE).await.unwrap();
         runtime
@@ -113,7 +113,7 @@ impl RuntimeFixture {
         SandboxConfig {
             pod: PodIdentity { namespace: "default".to_owned(), name: name.to_owned(), uid: format!("uid-{name}") },
             hostname: name.to_owned(),
-            log_directory: self.folder.path().join("logs").join(name),
+            log_directory: self.dir.path().join("logs").join(name),
             cgroup_parent: format!("besteffort/pod{name}"),
             ..SandboxConfig::default()
         }
@@ -122,9 +122,9 @@ impl RuntimeFixture {
     /// The mounts, cgroups and processes that this test's pods have left on the machine.
     pub fn leftovers(&self) -> Vec<String> {
         let mut found = Vec::new();
-        let folder = self.folder.path().to_string_lossy().into_owned();
+        let dir = self.dir.path().to_string_lossy().into_owned();
         let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap();
-        found.extend(mounts.lines().filter(|line| line.contains(&folder)).map(str::to_owned));
+        found.extend(mounts.lines().filter(|line| line.contains(&dir)).map(str::to_owned));
         let cgroup = self.cgroup.to_string_lossy().into_owned();
         for process in std::fs::read_dir("/proc").unwrap().flatten() {
             let state = std::fs::read_to_string(process.path().join("stat")).unwrap_or_default();
@@ -133,21 +133,21 @@ impl RuntimeFixture {
             }
             let cgroups = std::fs::read_to_string(process.path().join("cgroup")).unwrap_or_default();
             let command = std::fs::read_to_string(process.path().join("cmdline")).unwrap_or_default();
-            if cgroups.contains(&cgroup) || command.contains(&folder) {
+            if cgroups.contains(&cgroup) || command.contains(&dir) {
                 found.push(format!("process {:?} {command:?}", process.file_name()));
             }
         }
-        let is_shared = |folder: &PathBuf| ["besteffort", "burstable", "shims"].iter().any(|name| folder.ends_with(name));
-        let folders = cgroup_folders(&self.cgroup).into_iter().filter(|folder| !is_shared(folder));
-        found.extend(folders.map(|folder| folder.display().to_string()));
+        let is_shared = |dir: &PathBuf| ["besteffort", "burstable", "shims"].iter().any(|name| dir.ends_with(name));
+        let dirs = cgroup_dirs(&self.cgroup).into_iter().filter(|dir| !is_shared(dir));
+        found.extend(dirs.map(|dir| dir.display().to_string()));
         found
     }
 }
 
 impl Drop for RuntimeFixture {
     fn drop(&mut self) {
-        // Only processes in this test's cgroup or folder.
-        let marks = [self.folder.path().to_string_lossy().into_owned(), self.cgroup.to_string_lossy().into_owned()];
+        // Only processes in this test's cgroup or directory.
+        let marks = [self.dir.path().to_string_lossy().into_owned(), self.cgroup.to_string_lossy().into_owned()];
         for process in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
             let Some(number) = process.file_name().to_str().and_then(|name| name.parse().ok()) else { continue };
             let read = |name: &str| std::fs::read_to_string(process.path().join(name)).unwrap_or_default();
@@ -155,8 +155,8 @@ impl Drop for RuntimeFixture {
                 let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(number), nix::sys::signal::Signal::SIGKILL);
             }
         }
-        for folder in cgroup_folders(&self.cgroup) {
-            let _ = std::fs::remove_dir(folder);
+        for dir in cgroup_dirs(&self.cgroup) {
+            let _ = std::fs::remove_dir(dir);
         }
     }
 }
@@ -169,10 +169,10 @@ pub fn cgroup_file(cgroup: &Path, file: &str) -> Option<String> {
     paths.find_map(|path| std::fs::read_to_string(path).ok()).map(|text| text.trim().to_owned())
 }
 
-/// The folders below the cgroup, in every hierarchy.
-fn cgroup_folders(cgroup: &Path) -> Vec<PathBuf> {
-    fn collect(folder: &Path, found: &mut Vec<PathBuf>) {
-        for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+/// The directories below the cgroup, in every hierarchy.
+fn cgroup_dirs(cgroup: &Path) -> Vec<PathBuf> {
+    fn collect(dir: &Path, found: &mut Vec<PathBuf>) {
+        for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
             if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
                 collect(&entry.path(), found);
                 found.push(entry.path());

@@ -77,9 +77,9 @@ pub async fn own_address(address: &str) -> Option<String> {
     let ask = async {
         let mut stream = tokio::net::TcpStream::connect(address).await.ok()?;
         stream.write_all(b"GET /cgi-bin/who HTTP/1.0\r\n\r\n").await.ok()?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.ok()?;
-        Some(plain(answer.rsplit("\n\n").next()?.rsplit("\r\n\r\n").next()?).to_owned())
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.ok()?;
+        Some(plain(response.rsplit("\n\n").next()?.rsplit("\r\n\r\n").next()?).to_owned())
     };
     tokio::time::timeout(Duration::from_secs(3), ask).await.ok().flatten()
 }
@@ -87,15 +87,15 @@ pub async fn own_address(address: &str) -> Option<String> {
 /// Like [`own_address`], but waits until the server answers.
 pub async fn wait_for_own_address(address: &str) -> String {
     for _ in 0..50 {
-        if let Some(answer) = own_address(address).await {
-            return answer;
+        if let Some(response) = own_address(address).await {
+            return response;
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    panic!("no answer at {address}")
+    panic!("no response at {address}")
 }
 
 /// Removes the IPv6 mapping from an address that busybox's httpd has returned.
-pub fn plain(answer: &str) -> &str {
-    answer.trim().trim_start_matches("[::ffff:").trim_end_matches(']')
+pub fn plain(response: &str) -> &str {
+    response.trim().trim_start_matches("[::ffff:").trim_end_matches(']')
 }

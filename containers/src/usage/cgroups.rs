@@ -38,7 +38,7 @@ pub struct CpuDetails {
 /// The machine's cgroups. The methods return `None` if the cgroup is gone or lacks the controller.
 #[derive(Clone, Debug)]
 pub enum Cgroups {
-    /// The folder has one hierarchy for each controller. Hybrid machines keep their counters there too.
+    /// The directory has one hierarchy for each controller. Hybrid machines keep their counters there too.
     V1(PathBuf),
     V2(PathBuf),
 }
@@ -48,8 +48,8 @@ impl Cgroups {
         Self::at(Path::new("/sys/fs/cgroup"))
     }
 
-    fn at(folder: &Path) -> Self {
-        if folder.join("cgroup.controllers").exists() { Self::V2(folder.to_owned()) } else { Self::V1(folder.to_owned()) }
+    fn at(dir: &Path) -> Self {
+        if dir.join("cgroup.controllers").exists() { Self::V2(dir.to_owned()) } else { Self::V1(dir.to_owned()) }
     }
 
     /// The CPU time of all processes that were ever in the cgroup or below it.
@@ -111,8 +111,8 @@ impl Cgroups {
     fn read(&self, cgroup: &Path, file: &str) -> Option<String> {
         let hierarchy = match self {
             // The name of a file starts with that of its controller.
-            Self::V1(folder) => &folder.join(file.split('.').next()?),
-            Self::V2(folder) => folder,
+            Self::V1(dir) => &dir.join(file.split('.').next()?),
+            Self::V2(dir) => dir,
         };
         fs::read_to_string(hierarchy.join(cgroup.strip_prefix("/").unwrap_or(cgroup)).join(file)).ok()
     }
@@ -164,13 +164,13 @@ mod tests {
     #[test]
     fn both_versions_give_the_same_numbers() {
         for files in [V1, V2] {
-            let folder = tempfile::tempdir().unwrap();
+            let dir = tempfile::tempdir().unwrap();
             for (name, text) in files {
-                let path = folder.path().join(name);
+                let path = dir.path().join(name);
                 fs::create_dir_all(path.parent().unwrap()).unwrap();
                 fs::write(path, text).unwrap();
             }
-            let cgroups = Cgroups::at(folder.path());
+            let cgroups = Cgroups::at(dir.path());
             let pod = Path::new("/pod");
             assert_eq!((cgroups.cpu_ns(pod), cgroups.threads(pod)), (Some(30_000_000), Some(3)));
             let cpu = cgroups.cpu_details(pod).unwrap();

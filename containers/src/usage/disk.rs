@@ -1,4 +1,4 @@
-//! The space of file systems, and the space that a folder takes.
+//! The space of file systems, and the space that a directory takes.
 
 use std::{
     fs::{self, File, Metadata},
@@ -11,7 +11,7 @@ use std::{
 
 use crate::files::{descriptor, enter};
 
-/// Each level needs two open descriptors, so deeper folders are not counted.
+/// Each level needs two open descriptors, so deeper directories are not counted.
 const MAX_DEPTH: usize = 128;
 /// The unit of `st_blocks` (inode(7)).
 const BLOCK_BYTES: u64 = 512;
@@ -61,20 +61,20 @@ impl Sum for TreeUsage {
     }
 }
 
-/// Measures a folder while a pod may change it. Follows no link inside and enters no mount.
+/// Measures a directory while a pod may change it. Follows no link inside and enters no mount.
 pub fn tree_usage(path: &Path) -> io::Result<TreeUsage> {
-    // With the dot, only a folder is opened. Opening a pipe would block.
-    let folder = File::open(path.join("."))?;
-    Ok(entry_usage(&folder.metadata()?) + content_usage(&folder.into(), 0)?)
+    // With the dot, only a directory is opened. Opening a pipe would block.
+    let dir = File::open(path.join("."))?;
+    Ok(entry_usage(&dir.metadata()?) + content_usage(&dir.into(), 0)?)
 }
 
-fn content_usage(folder: &OwnedFd, depth: usize) -> io::Result<TreeUsage> {
+fn content_usage(dir: &OwnedFd, depth: usize) -> io::Result<TreeUsage> {
     let mut total = TreeUsage::default();
-    for entry in fs::read_dir(descriptor(folder))?.map_while(Result::ok) {
+    for entry in fs::read_dir(descriptor(dir))?.map_while(Result::ok) {
         let Ok(metadata) = entry.metadata() else { continue };
         total = total + entry_usage(&metadata);
         if metadata.is_dir() && depth < MAX_DEPTH {
-            let inner = enter(folder, Path::new(&entry.file_name())).and_then(|inner| content_usage(&inner, depth + 1));
+            let inner = enter(dir, Path::new(&entry.file_name())).and_then(|inner| content_usage(&inner, depth + 1));
             total = total + inner.unwrap_or_default();
         }
     }
@@ -93,13 +93,13 @@ mod tests {
 
     #[test]
     fn links_and_holes_take_no_space() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = |name: &str| folder.path().join(name);
+        let dir = tempfile::tempdir().unwrap();
+        let path = |name: &str| dir.path().join(name);
         fs::create_dir_all(path("tree/inner")).unwrap();
         fs::write(path("tree/inner/file"), vec![1; 1 << 20]).unwrap();
         fs::write(path("outside"), vec![1; 1 << 20]).unwrap();
         fs::hard_link(path("tree/inner/file"), path("tree/again")).unwrap();
-        std::os::unix::fs::symlink(folder.path(), path("tree/link")).unwrap();
+        std::os::unix::fs::symlink(dir.path(), path("tree/link")).unwrap();
         File::create(path("tree/holes")).unwrap().set_len(1 << 30).unwrap();
         let usage = tree_usage(&path("tree")).unwrap();
         assert_eq!((usage.bytes >> 20, usage.inodes), (1, 6));

@@ -62,8 +62,8 @@ async fn check_streams(runtime: &CriRuntime, sandbox: &str, config: &SandboxConf
     let missing = runtime.exec(target, &words(&["no-such-command"]), all).await.unwrap().exit.await.unwrap_err().to_string();
     assert!(missing.contains("\"no-such-command\": executable file not found in $PATH"), "{missing}");
 
-    // A debugging container, with the processes of the other one. Only process 1 is looked at: the children of that shell have its
-    // command line too, until they have started their own program.
+    // A debugging container, with the processes of the other one. Only process 1 is looked at: the children of that shell have
+    // its command line too, until they have started their own program.
     let script =
         "while echo waiting; do sleep 0.05; done & read go; kill $!; wait; grep -c 'hello $WH[O]' /proc/1/cmdline; cat; echo end";
     let mut wanted = container("debug", script);
@@ -109,7 +109,7 @@ async fn check_usage(runtime: &CriRuntime, config: &SandboxConfig, id: &str) {
     let cgroups = Cgroups::of_machine();
     assert!(cgroups.cpu_ns(&location.cgroup) > Some(0) && cgroups.memory(&location.cgroup).unwrap().working_set_bytes > 0);
     assert!(runtime.writable_layer(id).await.is_some());
-    assert!(runtime.storage_folders().await.unwrap().images.is_dir());
+    assert!(runtime.storage_dirs().await.unwrap().images.is_dir());
 }
 
 /// Only newer versions of containerd pin their pause image, so other images may be listed too.
@@ -132,10 +132,10 @@ async fn check_image_mount(runtime: &CriRuntime, target: &std::path::Path) {
 #[tokio::test]
 async fn containerd_runs_a_pod() {
     let fixture = RuntimeFixture::without_network();
-    let folder = fixture.folder.path();
-    let socket = folder.join("containerd.sock");
+    let dir = fixture.dir.path();
+    let socket = dir.join("containerd.sock");
     assert!(matches!(CriRuntime::connect(&socket, owner("node-1")).await, Err(RuntimeError::Unavailable(_))));
-    let containerd = Containerd::start(folder, &socket, IMAGE).await;
+    let containerd = Containerd::start(dir, &socket, IMAGE).await;
     let runtime = containerd.connect("node-1").await;
     assert_eq!(runtime.version().await.unwrap().name, "containerd");
 
@@ -143,7 +143,7 @@ async fn containerd_runs_a_pod() {
     let refused = runtime.pull_image("Not A Name", &[]).await;
     assert!(matches!(refused, Err(RuntimeError::Image { reason: ImageFailure::InvalidName, .. })), "{refused:?}");
 
-    check_image_mount(&runtime, &folder.join("volume")).await;
+    check_image_mount(&runtime, &dir.join("volume")).await;
 
     let mut config = fixture.sandbox("web");
     config.host_network = true;

@@ -146,7 +146,7 @@ async fn a_sandbox_with_a_killed_shim_is_not_ready_and_is_cleaned_up() {
     let runtime = fixture.open_with_image().await;
     let sandbox = runtime.run_sandbox(&config).await.unwrap();
     let id = start(&runtime, &sandbox, &config, &container("main", "sleep 1000")).await;
-    let shim = std::fs::read_to_string(fixture.folder.path().join(format!("runtime/sandboxes/{sandbox}/shim.json"))).unwrap();
+    let shim = std::fs::read_to_string(fixture.dir.path().join(format!("runtime/sandboxes/{sandbox}/shim.json"))).unwrap();
     let process = serde_json::from_str::<serde_json::Value>(&shim).unwrap()["process"].as_i64().unwrap();
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(process.try_into().unwrap()), nix::sys::signal::Signal::SIGKILL).unwrap();
     let ended = exited(&runtime, &id).await;
@@ -188,7 +188,7 @@ async fn users_capabilities_and_mounts_follow_the_configuration() {
     let runtime = fixture.open_with_image().await;
     let config = fixture.sandbox("secure");
     let sandbox = runtime.run_sandbox(&config).await.unwrap();
-    let host = fixture.folder.path().join("volume");
+    let host = fixture.dir.path().join("volume");
     std::fs::create_dir(&host).unwrap();
     std::fs::write(host.join("file"), "from the node\n").unwrap();
 
@@ -270,31 +270,27 @@ async fn an_incomplete_sandbox_is_removed_at_the_start() {
     let sandbox = runtime.run_sandbox(&config).await.unwrap();
     start(&runtime, &sandbox, &config, &container("main", "sleep 1000")).await;
     drop(runtime);
-    let record = fixture.folder.path().join(format!("runtime/sandboxes/{sandbox}/sandbox.json"));
+    let record = fixture.dir.path().join(format!("runtime/sandboxes/{sandbox}/sandbox.json"));
     let text = std::fs::read_to_string(&record).unwrap();
     assert!(text.contains("\"complete\":true"));
     std::fs::write(&record, text.replace("\"complete\":true", "\"complete\":false")).unwrap();
-    std::fs::create_dir(fixture.folder.path().join("runtime/sandboxes/empty")).unwrap();
+    std::fs::create_dir(fixture.dir.path().join("runtime/sandboxes/empty")).unwrap();
 
     let runtime = fixture.open().await;
     assert!(runtime.list_sandboxes().await.unwrap().is_empty());
     assert!(runtime.list_containers().await.unwrap().is_empty());
     assert_eq!(fixture.leftovers(), Vec::<String>::new());
-    assert_eq!(std::fs::read_dir(fixture.folder.path().join("runtime/sandboxes")).unwrap().count(), 0);
+    assert_eq!(std::fs::read_dir(fixture.dir.path().join("runtime/sandboxes")).unwrap().count(), 0);
     runtime.remove_image(IMAGE).await.unwrap();
-    assert_eq!(
-        std::fs::read_dir(fixture.folder.path().join("images/layers")).unwrap().count(),
-        0,
-        "no container uses the layers"
-    );
+    assert_eq!(std::fs::read_dir(fixture.dir.path().join("images/layers")).unwrap().count(), 0, "no container uses the layers");
 }
 
 #[tokio::test]
-async fn only_one_process_can_use_a_data_folder() {
+async fn only_one_process_can_use_a_data_directory() {
     let fixture = RuntimeFixture::without_network();
     let _runtime = fixture.open().await;
     let second = trireme_system::spawn_blocking({
-        let lock = fixture.folder.path().join("runtime/lock");
+        let lock = fixture.dir.path().join("runtime/lock");
         move || std::fs::File::options().write(true).open(lock).unwrap().try_lock()
     });
     assert!(second.await.unwrap().is_err());
@@ -308,8 +304,8 @@ async fn an_exit_that_could_not_be_written_is_reported_later() {
     let sandbox = runtime.run_sandbox(&config).await.unwrap();
     let script = "while ! test -e /tmp/go; do sleep 0.1; done; exit 5";
     let id = start(&runtime, &sandbox, &config, &container("main", script)).await;
-    // With a folder at the file's path, the write fails as on a full disk.
-    let run_record = fixture.folder.path().join(format!("runtime/sandboxes/{sandbox}/containers/{id}/status.json"));
+    // With a directory at the file's path, the write fails as on a full disk.
+    let run_record = fixture.dir.path().join(format!("runtime/sandboxes/{sandbox}/containers/{id}/status.json"));
     std::fs::remove_file(&run_record).unwrap();
     std::fs::create_dir_all(run_record.join("in-the-way")).unwrap();
     runtime.run_command(&id, &words(&["touch", "/tmp/go"]), Duration::from_secs(10)).await.unwrap();
@@ -329,7 +325,7 @@ async fn a_sandbox_that_cannot_be_read_does_not_affect_the_others() {
     let sandbox = runtime.run_sandbox(&config).await.unwrap();
     let id = start(&runtime, &sandbox, &config, &container("main", "sleep 1000")).await;
     drop(runtime);
-    let broken = fixture.folder.path().join("runtime/sandboxes/broken");
+    let broken = fixture.dir.path().join("runtime/sandboxes/broken");
     std::fs::create_dir(&broken).unwrap();
     std::fs::write(broken.join("sandbox.json"), "{").unwrap();
 
@@ -394,7 +390,7 @@ async fn system_calls_are_filtered_by_the_containers_seccomp_profile() {
     let runtime = fixture.open_with_image().await;
     let config = fixture.sandbox("confined");
     let sandbox = runtime.run_sandbox(&config).await.unwrap();
-    let profile = fixture.folder.path().join("no-new-folders.json");
+    let profile = fixture.dir.path().join("no-new-folders.json");
     let text = r#"{ "defaultAction": "SCMP_ACT_ALLOW", "syscalls": [
         { "names": ["mkdir", "mkdirat"], "action": "SCMP_ACT_ERRNO", "errnoRet": 30 }] }"#;
     std::fs::write(&profile, text).unwrap();
@@ -406,7 +402,7 @@ async fn system_calls_are_filtered_by_the_containers_seccomp_profile() {
     let own = security(SeccompProfile::Localhost(profile.clone()));
     let mut capabilities = Vec::new();
     // The mode of `Seccomp` in proc_pid_status(5): 2 with filters.
-    for (name, security, mode, makes_folders) in [
+    for (name, security, mode, makes_dirs) in [
         ("unconfined", security(SeccompProfile::Unconfined), "0", true),
         ("default", default.clone(), "2", true),
         ("user", user(default), "2", true),
@@ -422,7 +418,7 @@ async fn system_calls_are_filtered_by_the_containers_seccomp_profile() {
         let output = runtime.run_command(&id, &words(&["sh", "-c", command]), Duration::from_secs(10)).await.unwrap();
         let reported = String::from_utf8(output.stdout).unwrap();
         let value = |key: &str| reported.lines().find_map(|line| line.strip_prefix(key)).unwrap().trim().to_owned();
-        assert_eq!((value("Seccomp:").as_str(), reported.contains("made")), (mode, makes_folders), "{name}: {reported}");
+        assert_eq!((value("Seccomp:").as_str(), reported.contains("made")), (mode, makes_dirs), "{name}: {reported}");
         assert_eq!(value("NoNewPrivs:"), if name == "no-new-privileges" { "1" } else { "0" }, "{name}");
         capabilities.push((name, value("CapEff:"), value("CapPrm:")));
         let logged = async || log_of(&status(&runtime, &id).await);

@@ -21,20 +21,20 @@ use trireme_containers::{
 };
 
 struct TestStore {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     store: ImageStore,
 }
 
 impl TestStore {
     fn new() -> TestStore {
         assert!(nix::unistd::Uid::effective().is_root(), "this test unpacks images and needs root");
-        let folder = tempfile::tempdir().unwrap();
-        let store = ImageStore::open(&folder.path().join("store"), "node-1").unwrap();
-        TestStore { folder, store }
+        let dir = tempfile::tempdir().unwrap();
+        let store = ImageStore::open(&dir.path().join("store"), "node-1").unwrap();
+        TestStore { dir, store }
     }
 
     fn file(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     fn load_layers(&self, layers: Vec<LayerBuilder>) -> Result<ImageRecord, ImageError> {
@@ -45,7 +45,7 @@ impl TestStore {
     }
 
     fn layer(&self, record: &ImageRecord, number: usize) -> PathBuf {
-        self.store.layers_folder().join(ImageStore::layer_name(&record.layers[number]))
+        self.store.layers_dir().join(ImageStore::layer_name(&record.layers[number]))
     }
 }
 
@@ -114,7 +114,7 @@ fn an_image_names_its_user_and_its_volumes() {
 fn layers_keep_owners_modes_times_and_links() {
     let test = TestStore::new();
     let layer = LayerBuilder::default()
-        .folder("etc", 0o750)
+        .dir("etc", 0o750)
         .unwrap()
         .owned_file("etc/secret", b"hush", 0o4640, 12, 34)
         .unwrap()
@@ -141,22 +141,22 @@ fn layers_keep_owners_modes_times_and_links() {
     assert_eq!(std::fs::read_to_string(root.join("etc/twice")).unwrap(), "second");
 }
 
-/// The mode and owner of each path in the mounted image, or `None` if it is no folder there.
-fn mounted_folders<const N: usize>(test: &TestStore, image: &ImageRecord, paths: [&str; N]) -> [Option<(u32, u32)>; N] {
+/// The mode and owner of each path in the mounted image, or `None` if it is no directory there.
+fn mounted_dirs<const N: usize>(test: &TestStore, image: &ImageRecord, paths: [&str; N]) -> [Option<(u32, u32)>; N] {
     let target = test.file("volume/root");
     std::fs::create_dir_all(&target).unwrap();
     test.store.mount(&image.id, &target).unwrap();
-    let folders = paths.map(|path| target.join(path).symlink_metadata().ok().filter(std::fs::Metadata::is_dir));
+    let dirs = paths.map(|path| target.join(path).symlink_metadata().ok().filter(std::fs::Metadata::is_dir));
     nix::mount::umount(&target).unwrap();
     std::fs::remove_dir_all(test.file("volume")).unwrap();
-    folders.map(|folder| folder.map(|folder| (folder.mode() & 0o7777, folder.uid())))
+    dirs.map(|dir| dir.map(|dir| (dir.mode() & 0o7777, dir.uid())))
 }
 
-fn owned_folder(layer: LayerBuilder, path: &str, mode: u32, owner: u64) -> LayerBuilder {
-    let mut folder = header(EntryType::Directory);
-    folder.set_mode(mode);
-    folder.set_uid(owner);
-    layer.raw(path, folder, &[]).unwrap()
+fn owned_dir(layer: LayerBuilder, path: &str, mode: u32, owner: u64) -> LayerBuilder {
+    let mut dir = header(EntryType::Directory);
+    dir.set_mode(mode);
+    dir.set_uid(owner);
+    layer.raw(path, dir, &[]).unwrap()
 }
 
 fn files(paths: &[&str]) -> LayerBuilder {
@@ -164,14 +164,13 @@ fn files(paths: &[&str]) -> LayerBuilder {
 }
 
 #[test]
-fn folders_without_an_entry_keep_what_the_layers_below_say() {
+fn directories_without_an_entry_keep_what_the_layers_below_say() {
     let test = TestStore::new();
     let base = |owner| {
-        let folders =
-            [("tmp", 0o1777, 0), ("home", 0o751, 0), ("home/app", 0o700, owner), ("late", 0o700, 1), ("gone", 0o700, 1)];
-        folders.into_iter().fold(LayerBuilder::default(), |layer, (path, mode, owner)| owned_folder(layer, path, mode, owner))
+        let dirs = [("tmp", 0o1777, 0), ("home", 0o751, 0), ("home/app", 0o700, owner), ("late", 0o700, 1), ("gone", 0o700, 1)];
+        dirs.into_iter().fold(LayerBuilder::default(), |layer, (path, mode, owner)| owned_dir(layer, path, mode, owner))
     };
-    let seeds = || owned_folder(files(&["tmp/seed", "home/app/conf", "new/file", "late/file", "gone/file"]), "late", 0o750, 2);
+    let seeds = || owned_dir(files(&["tmp/seed", "home/app/conf", "new/file", "late/file", "gone/file"]), "late", 0o750, 2);
     let paths = ["tmp", "home", "home/app", "new", "late", "gone"];
     // Both images share the upper layers.
     for owner in [1000, 2000] {
@@ -179,21 +178,21 @@ fn folders_without_an_entry_keep_what_the_layers_below_say() {
         test.store.remove("absent").unwrap();
         let expected =
             [Some((0o1777, 0)), Some((0o751, 0)), Some((0o700, owner as u32)), Some((0o755, 0)), Some((0o750, 2)), None];
-        assert_eq!(mounted_folders(&test, &image, paths), expected);
+        assert_eq!(mounted_dirs(&test, &image, paths), expected);
     }
-    let emptied = test.load_layers(vec![base(1), seeds(), owned_folder(files(&["home/.wh..wh..opq"]), "tmp", 0o711, 3)]).unwrap();
-    assert_eq!(mounted_folders(&test, &emptied, ["tmp", "home", "home/app"]), [Some((0o711, 3)), Some((0o751, 0)), None]);
+    let emptied = test.load_layers(vec![base(1), seeds(), owned_dir(files(&["home/.wh..wh..opq"]), "tmp", 0o711, 3)]).unwrap();
+    assert_eq!(mounted_dirs(&test, &emptied, ["tmp", "home", "home/app"]), [Some((0o711, 3)), Some((0o751, 0)), None]);
     test.store.remove("test").unwrap();
-    assert_eq!(std::fs::read_dir(test.store.layers_folder()).unwrap().count(), 0);
+    assert_eq!(std::fs::read_dir(test.store.layers_dir()).unwrap().count(), 0);
 }
 
 /// As in containerd with overlayfs (`applyNaive` in `pkg/archive/tar.go`).
 #[test]
 fn links_do_not_lead_into_lower_layers() {
     let test = TestStore::new();
-    let base = || owned_folder(files(&["usr/bin/sh"]), "usr/bin", 0o750, 5).symbolic_link("bin", "usr/bin").unwrap();
+    let base = || owned_dir(files(&["usr/bin/sh"]), "usr/bin", 0o750, 5).symbolic_link("bin", "usr/bin").unwrap();
     let image = test.load_layers(vec![base(), files(&["bin/tool"])]).unwrap();
-    assert_eq!(mounted_folders(&test, &image, ["bin"]), [Some((0o750, 5))]);
+    assert_eq!(mounted_dirs(&test, &image, ["bin"]), [Some((0o750, 5))]);
     let refused = test.load_layers(vec![base(), LayerBuilder::default().hard_link("copy", "usr/bin/sh").unwrap()]).unwrap_err();
     assert!(refused.to_string().ends_with("a hard link to a file that is not in its layer"), "{refused}");
 }
@@ -232,7 +231,7 @@ fn headers_are_read_as_go_reads_them() {
 #[test]
 fn whiteouts_are_converted_for_overlayfs() {
     let test = TestStore::new();
-    let upper = LayerBuilder::default().whiteout("dir/gone").unwrap().folder("opaque", 0o755).unwrap().opaque("opaque").unwrap();
+    let upper = LayerBuilder::default().whiteout("dir/gone").unwrap().dir("opaque", 0o755).unwrap().opaque("opaque").unwrap();
     let record = test.load_layers(vec![file("dir/gone", "x"), upper]).unwrap();
     let root = test.layer(&record, 1);
     let whiteout = root.join("dir/gone").symlink_metadata().unwrap();
@@ -286,7 +285,7 @@ fn no_entry_of_an_archive_leads_out_of_its_layer() {
 
     assert_eq!(std::fs::read_to_string(outside.join("victim")).unwrap(), "intact");
     assert_eq!(std::fs::read_dir(&outside).unwrap().count(), 1);
-    assert_eq!(std::fs::read_dir(test.file("store/temporary")).unwrap().count(), 0, "no temporary folder is left");
+    assert_eq!(std::fs::read_dir(test.file("store/temporary")).unwrap().count(), 0, "no temporary directory is left");
 }
 
 #[test]
@@ -322,8 +321,7 @@ fn layers_are_deleted_when_no_image_or_container_uses_them() {
         image.write_docker_archive(&test.file("i.tar"), name).unwrap();
         test.store.load(&test.file("i.tar"), name).unwrap();
     }
-    let layers =
-        || std::fs::read_dir(test.store.layers_folder()).unwrap().flatten().filter(|entry| entry.path().is_dir()).count();
+    let layers = || std::fs::read_dir(test.store.layers_dir()).unwrap().flatten().filter(|entry| entry.path().is_dir()).count();
     assert_eq!(layers(), 3);
     test.store.remove("one").unwrap();
     assert_eq!(layers(), 2, "the shared layer and that of `two`");
@@ -391,7 +389,7 @@ fn a_store_in_a_newer_format_is_refused_and_not_changed() {
 }
 
 #[test]
-fn an_image_cannot_use_a_folder_of_the_machine_as_its_layer() {
+fn an_image_cannot_use_a_directory_of_the_machine_as_its_layer() {
     let test = TestStore::new();
     let host = test.file("host");
     std::fs::create_dir(&host).unwrap();
@@ -414,7 +412,7 @@ fn an_image_cannot_use_a_folder_of_the_machine_as_its_layer() {
 
 /// Serves the image of an OCI layout to clients that send credentials.
 async fn serve_to_users(layout: PathBuf) -> std::net::SocketAddr {
-    let answer = async move |request: Request| {
+    let response = async move |request: Request| {
         if !request.headers().contains_key(header::AUTHORIZATION) {
             return (StatusCode::UNAUTHORIZED, [(header::WWW_AUTHENTICATE, "Basic realm=\"test\"")]).into_response();
         }
@@ -424,7 +422,7 @@ async fn serve_to_users(layout: PathBuf) -> std::net::SocketAddr {
     };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let app = axum::Router::new().fallback(answer);
+    let app = axum::Router::new().fallback(response);
     tokio::spawn(async move { axum::serve(listener, app).await });
     address
 }

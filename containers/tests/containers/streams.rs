@@ -58,7 +58,7 @@ impl Pod {
 
     /// The number of descriptors that the pod's shim has open.
     fn shim_descriptors(&self) -> usize {
-        let record = self.fixture.folder.path().join(format!("runtime/sandboxes/{}/shim.json", self.sandbox));
+        let record = self.fixture.dir.path().join(format!("runtime/sandboxes/{}/shim.json", self.sandbox));
         let record: serde_json::Value = serde_json::from_str(&std::fs::read_to_string(record).unwrap()).unwrap();
         std::fs::read_dir(Path::new("/proc").join(record["process"].to_string()).join("fd")).unwrap().count()
     }

@@ -25,9 +25,9 @@ use super::{
     demand::{Demand, Wanted},
     holders::Holders,
     node_state::NodeState,
-    plan::{Attachment, Facts, Need, Step, next_step},
+    plan::{Attachment, AttachmentAction, Facts, Need, next_step},
     reports::{
-        DRIVER_PATIENCE, MAX_PODS_IN_EVENT, Reports, {self},
+        MAX_PODS_IN_EVENT, Reports, SLOW_DRIVER_THRESHOLD, {self},
     },
     writes,
 };
@@ -147,7 +147,7 @@ impl Controller {
         let has_waiting_pods = self.report_waiting_pods(&pass, &unsettled);
         unsettled.retain(|observed| self.plan(&pass, observed).is_some());
         if unsettled.is_empty() {
-            return Ok(if has_waiting_pods { Next::After(DRIVER_PATIENCE / 3) } else { Next::Done });
+            return Ok(if has_waiting_pods { Next::After(SLOW_DRIVER_THRESHOLD / 3) } else { Next::Done });
         }
         self.settle(node, &wanted, &unsettled).await?;
         // Until the caches show the result. They may never see an attachment that exists only for a moment.
@@ -168,7 +168,7 @@ impl Controller {
         Ok(Observed { volume: volume.to_owned(), attachment: attachment.map(Arc::new) })
     }
 
-    fn plan(&self, pass: &Pass<'_>, Observed { volume, attachment }: &Observed) -> Option<Step> {
+    fn plan(&self, pass: &Pass<'_>, Observed { volume, attachment }: &Observed) -> Option<AttachmentAction> {
         let mut holders = self.holders.lock();
         let need = match pass.wanted.get(volume) {
             None => Need::None,
@@ -224,7 +224,7 @@ impl Controller {
         // Last, so that the node has little time to change before its status is written.
         let live_node = Api::<Node>::all(self.client.clone()).get_opt(node).await.doing(|| format!("reading node {node}"))?;
         let pass = Pass { node, wanted, state: live_node.as_ref().map(NodeState::of).unwrap_or_default() };
-        let steps: Vec<(Step, &Observed)> =
+        let steps: Vec<(AttachmentAction, &Observed)> =
             volumes.iter().filter_map(|observed| Some((self.plan(&pass, observed)?, observed))).collect();
         let mut outcomes = Vec::new();
         if let Some(live_node) = &live_node {
@@ -236,16 +236,21 @@ impl Controller {
         outcomes.into_iter().collect()
     }
 
-    async fn update_list(&self, pass: &Pass<'_>, node: &Node, steps: &[(Step, &Observed)]) -> Result<(), ControllerError> {
+    async fn update_list(
+        &self,
+        pass: &Pass<'_>,
+        node: &Node,
+        steps: &[(AttachmentAction, &Observed)],
+    ) -> Result<(), ControllerError> {
         let mut listed: BTreeSet<String> = pass.state.listed.clone();
         let mut added = Vec::new();
         for (step, observed) in steps {
             match (step, pass.wanted.get(&observed.volume)) {
-                (Step::List, Some(wanted)) if self.may_list(pass.node, wanted, observed) => {
+                (AttachmentAction::List, Some(wanted)) if self.may_list(pass.node, wanted, observed) => {
                     listed.insert(observed.volume.clone());
                     added.push(wanted);
                 }
-                (Step::Unlist, _) => _ = listed.remove(&observed.volume),
+                (AttachmentAction::Unlist, _) => _ = listed.remove(&observed.volume),
                 _ => {}
             }
         }
@@ -266,11 +271,18 @@ impl Controller {
         true
     }
 
-    async fn update_attachment(&self, pass: &Pass<'_>, step: Step, observed: &Observed) -> Result<(), ControllerError> {
+    async fn update_attachment(
+        &self,
+        pass: &Pass<'_>,
+        step: AttachmentAction,
+        observed: &Observed,
+    ) -> Result<(), ControllerError> {
         match (step, pass.wanted.get(&observed.volume), &observed.attachment) {
-            (Step::Attach, Some(wanted), _) => self.attach(pass.node, wanted).await,
-            (Step::Detach, _, Some(attachment)) => owned::delete(&Api::all(self.client.clone()), &**attachment).await.map(drop),
-            (Step::Release, ..) => {
+            (AttachmentAction::Attach, Some(wanted), _) => self.attach(pass.node, wanted).await,
+            (AttachmentAction::Detach, _, Some(attachment)) => {
+                owned::delete(&Api::all(self.client.clone()), &**attachment).await.map(drop)
+            }
+            (AttachmentAction::Release, ..) => {
                 let waiting = self.holders.lock().release(pass.node, &observed.volume);
                 self.queue_all(waiting);
                 Ok(())

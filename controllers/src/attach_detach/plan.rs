@@ -48,7 +48,7 @@ pub struct Facts {
 
 /// In the order of a volume's life on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum AttachmentAction {
     Attach,
     List,
     Unlist,
@@ -56,29 +56,29 @@ pub enum Step {
     Release,
 }
 
-pub fn next_step(facts: Facts) -> Option<Step> {
+pub fn next_step(facts: Facts) -> Option<AttachmentAction> {
     let Facts { need, attachment, is_listed, is_in_use, is_held } = facts;
     let has_no_attachment = matches!(attachment, Attachment::NotUsed | Attachment::Missing);
     match (need, attachment) {
         (Need::None, _) => take_away(facts),
         (Need::Frozen, _) => None,
-        (_, Attachment::Attached) | (Need::Now, Attachment::NotUsed) => (!is_listed).then_some(Step::List),
-        (Need::Now, Attachment::Missing) => Some(Step::Attach),
-        _ if is_listed => (!is_in_use).then_some(Step::Unlist),
+        (_, Attachment::Attached) | (Need::Now, Attachment::NotUsed) => (!is_listed).then_some(AttachmentAction::List),
+        (Need::Now, Attachment::Missing) => Some(AttachmentAction::Attach),
+        _ if is_listed => (!is_in_use).then_some(AttachmentAction::Unlist),
         // Otherwise two nodes without an attachment could wait for each other.
-        _ => (has_no_attachment && is_held).then_some(Step::Release),
+        _ => (has_no_attachment && is_held).then_some(AttachmentAction::Release),
     }
 }
 
-fn take_away(Facts { attachment, is_listed, is_in_use, is_held, .. }: Facts) -> Option<Step> {
+fn take_away(Facts { attachment, is_listed, is_in_use, is_held, .. }: Facts) -> Option<AttachmentAction> {
     match attachment {
         // A node also reports the volumes that it only waits for. It cannot have mounted this one.
-        Attachment::Pending if !is_listed => Some(Step::Detach),
+        Attachment::Pending if !is_listed => Some(AttachmentAction::Detach),
         _ if is_in_use => None,
-        _ if is_listed => Some(Step::Unlist),
-        Attachment::Pending | Attachment::Attached => Some(Step::Detach),
+        _ if is_listed => Some(AttachmentAction::Unlist),
+        Attachment::Pending | Attachment::Attached => Some(AttachmentAction::Detach),
         Attachment::Deleting => None,
-        Attachment::NotUsed | Attachment::Missing => is_held.then_some(Step::Release),
+        Attachment::NotUsed | Attachment::Missing => is_held.then_some(AttachmentAction::Release),
     }
 }
 
@@ -89,28 +89,28 @@ mod tests {
     #[test]
     fn each_state_has_its_step() {
         let cases = [
-            (Need::Now, Missing, "used", Some(Step::Attach)),
-            (Need::Now, Missing, "listed used held", Some(Step::Attach)),
+            (Need::Now, Missing, "used", Some(AttachmentAction::Attach)),
+            (Need::Now, Missing, "listed used held", Some(AttachmentAction::Attach)),
             (Need::Now, Pending, "used held", None),
-            (Need::Now, Attached, "held", Some(Step::List)),
+            (Need::Now, Attached, "held", Some(AttachmentAction::List)),
             (Need::Now, Attached, "listed held", None),
             (Need::Now, Deleting, "listed used held", None),
-            (Need::Now, Deleting, "listed held", Some(Step::Unlist)),
-            (Need::Now, NotUsed, "", Some(Step::List)),
+            (Need::Now, Deleting, "listed held", Some(AttachmentAction::Unlist)),
+            (Need::Now, NotUsed, "", Some(AttachmentAction::List)),
             (Need::Blocked, NotUsed, "used", None),
             (Need::Blocked, Missing, "used", None),
-            (Need::Blocked, Missing, "used held", Some(Step::Release)),
+            (Need::Blocked, Missing, "used held", Some(AttachmentAction::Release)),
             (Need::Frozen, Missing, "", None),
             (Need::Frozen, Attached, "held", None),
             (Need::None, Attached, "listed used held", None),
             (Need::None, Attached, "used held", None),
-            (Need::None, Attached, "listed held", Some(Step::Unlist)),
-            (Need::None, Attached, "held", Some(Step::Detach)),
-            (Need::None, Pending, "used held", Some(Step::Detach)),
+            (Need::None, Attached, "listed held", Some(AttachmentAction::Unlist)),
+            (Need::None, Attached, "held", Some(AttachmentAction::Detach)),
+            (Need::None, Pending, "used held", Some(AttachmentAction::Detach)),
             (Need::None, Deleting, "held", None),
-            (Need::None, Missing, "held", Some(Step::Release)),
+            (Need::None, Missing, "held", Some(AttachmentAction::Release)),
             (Need::None, NotUsed, "used held", None),
-            (Need::None, NotUsed, "held", Some(Step::Release)),
+            (Need::None, NotUsed, "held", Some(AttachmentAction::Release)),
         ];
         for (need, attachment, flags, expected) in cases {
             let [is_listed, is_in_use, is_held] = ["listed", "used", "held"].map(|flag| flags.contains(flag));

@@ -12,7 +12,7 @@ use trireme_placement::volumes::attachment::Attachable;
 use super::demand::Wanted;
 
 /// After this time, a driver that has not answered is reported. Kubernetes waits two minutes.
-pub const DRIVER_PATIENCE: Duration = Duration::from_secs(15);
+pub const SLOW_DRIVER_THRESHOLD: Duration = Duration::from_secs(15);
 /// A pod that waits gets its event again, which would otherwise expire.
 const EVENT_INTERVAL: Duration = Duration::from_secs(60);
 pub const MAX_PODS_IN_EVENT: usize = 10;
@@ -50,7 +50,7 @@ pub fn driver_failure(volume: &Attachable, attachment: &VolumeAttachment, now: T
         return Some(attach_failure(volume, &format!("failed to {verb}: {}", error.message.as_deref().unwrap_or_default())));
     }
     let waited = Duration::try_from(now.duration_since(since?.0)).unwrap_or_default();
-    (waited >= DRIVER_PATIENCE).then(|| {
+    (waited >= SLOW_DRIVER_THRESHOLD).then(|| {
         format!(
             "AttachVolume.Attach failed for volume {:?} : timed out waiting for external-attacher of {driver} CSI driver to {verb} \
              volume {handle}",

@@ -1,5 +1,5 @@
 //! Signs the ConfigMap `kube-public/cluster-info` with each bootstrap token. A new machine that has only a token learns the
-//! cluster's authority from it.
+//! cluster's CA from it.
 //!
 //! Watches the Secrets of tokens, and that ConfigMap. Owns its signatures.
 

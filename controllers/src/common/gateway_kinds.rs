@@ -1,4 +1,4 @@
-//! Follows the objects of the Gateway API, whose kinds exist only after the user has applied their definitions.
+//! Follows the objects of the Gateway API, whose kinds exist only after the user has applied their CRDs.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -23,16 +23,16 @@ use trireme_gateway_rules::kinds::{
 const BUNDLE_VERSION: &str = "gateway.networking.k8s.io/bundle-version";
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Whether a definition serves a version. Its schemas are not decoded.
+/// Whether a CRD serves a version. Its schemas are not decoded.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(from = "Outline")]
-pub struct DefinitionSummary {
+pub struct CrdSummary {
     metadata: ObjectMeta,
     bundle_version: String,
     served_versions: Vec<String>,
 }
 
-summary_of!(DefinitionSummary, CustomResourceDefinition);
+summary_of!(CrdSummary, CustomResourceDefinition);
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -55,12 +55,12 @@ struct OutlineVersion {
     served: bool,
 }
 
-impl From<Outline> for DefinitionSummary {
+impl From<Outline> for CrdSummary {
     fn from(Outline { metadata, spec, status }: Outline) -> Self {
         let mut conditions = status["conditions"].as_array().into_iter().flatten();
         let is_established = conditions.any(|condition| condition["type"] == "Established" && condition["status"] == "True");
         let served = spec.versions.into_iter().filter(|version| version.served && is_established);
-        DefinitionSummary {
+        CrdSummary {
             bundle_version: annotation(&metadata, BUNDLE_VERSION).unwrap_or_default().to_owned(),
             metadata: ObjectMeta { annotations: None, ..metadata },
             served_versions: served.map(|version| version.name).collect(),
@@ -85,28 +85,28 @@ impl<K: Watched + Object> Followed for Informer<K> {
 
 pub struct GatewayKinds {
     informers: Informers,
-    pub definitions: Arc<Informer<DefinitionSummary>>,
+    pub crds: Arc<Informer<CrdSummary>>,
     followed: Mutex<BTreeMap<String, Arc<dyn Followed>>>,
     on_change: Arc<dyn Fn() + Send + Sync>,
 }
 
 impl GatewayKinds {
-    /// Calls `on_change` when one of the definitions or of their objects changes.
+    /// Calls `on_change` when one of the CRDs or of their objects changes.
     pub fn new(informers: &Informers, on_change: impl Fn() + Send + Sync + 'static) -> GatewayKinds {
         let on_change: Arc<dyn Fn() + Send + Sync> = Arc::new(on_change);
-        let definitions: Arc<Informer<DefinitionSummary>> = informers.get();
+        let crds: Arc<Informer<CrdSummary>> = informers.get();
         let notify = on_change.clone();
-        definitions.on_later_change(move |change| {
+        crds.on_later_change(move |change| {
             if name(&change.object().metadata).ends_with(GROUP) {
                 notify();
             }
         });
-        GatewayKinds { informers: informers.clone(), definitions, followed: Mutex::default(), on_change }
+        GatewayKinds { informers: informers.clone(), crds, followed: Mutex::default(), on_change }
     }
 
-    /// The version of the definitions, if the API serves GatewayClasses.
+    /// The version of the CRDs, if the API serves GatewayClasses.
     pub fn bundle_version(&self) -> Option<String> {
-        self.definition::<GatewayClass>().map(|definition| definition.bundle_version.clone())
+        self.crd::<GatewayClass>().map(|crd| crd.bundle_version.clone())
     }
 
     /// The objects of all kinds that the API serves.
@@ -127,25 +127,19 @@ impl GatewayKinds {
         Ok(kinds.iter().flatten().flat_map(|kind| kind.objects()).collect())
     }
 
-    fn definition<K: Watched>(&self) -> Option<Arc<DefinitionSummary>> {
-        let definition = self.definitions.get(&ObjectKey::new("", format!("{}.{GROUP}", K::plural(&()))));
-        definition.filter(|definition| definition.served_versions.iter().any(|version| *version == K::version(&())))
+    fn crd<K: Watched>(&self) -> Option<Arc<CrdSummary>> {
+        let crd = self.crds.get(&ObjectKey::new("", format!("{}.{GROUP}", K::plural(&()))));
+        crd.filter(|crd| crd.served_versions.iter().any(|version| *version == K::version(&())))
     }
 
     fn follow<K: Watched + Object>(&self) -> Option<Arc<dyn Followed>> {
-        let definition = self.definition::<K>()?;
+        let crd = self.crd::<K>()?;
         let start = || {
             let informer: Arc<Informer<K>> = self.informers.get();
             let notify = self.on_change.clone();
             informer.on_later_change(move |_| notify());
             informer as Arc<dyn Followed>
         };
-        Some(
-            self.followed
-                .lock()
-                .entry(format!("{}/{}", name(&definition.metadata), K::version(&())))
-                .or_insert_with(start)
-                .clone(),
-        )
+        Some(self.followed.lock().entry(format!("{}/{}", name(&crd.metadata), K::version(&()))).or_insert_with(start).clone())
     }
 }

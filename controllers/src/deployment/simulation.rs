@@ -20,7 +20,7 @@ use super::{
 };
 
 #[derive(Clone, Debug)]
-enum Step {
+enum SimulationStep {
     /// The Deployment controller reconciles.
     Reconcile,
     /// The ReplicaSet controller reconciles one ReplicaSet.
@@ -53,14 +53,16 @@ impl Simulation {
         Simulation { deployment, sets: Vec::new(), pods: Vec::new(), clock: 0, was_available: false }
     }
 
-    fn step(&mut self, step: &Step) {
+    fn step(&mut self, step: &SimulationStep) {
         self.clock += 1;
         match step {
-            Step::Reconcile => self.reconcile(),
-            Step::ReconcileReplicaSet(index) if !self.sets.is_empty() => self.reconcile_replica_set(index % self.sets.len()),
-            Step::PodReady(index) if !self.sets.is_empty() => self.make_pod_ready(index % self.sets.len()),
-            Step::ReconcileReplicaSet(_) | Step::PodReady(_) => {}
-            Step::SetTemplate(number) => set_template(&mut self.deployment, *number),
+            SimulationStep::Reconcile => self.reconcile(),
+            SimulationStep::ReconcileReplicaSet(index) if !self.sets.is_empty() => {
+                self.reconcile_replica_set(index % self.sets.len())
+            }
+            SimulationStep::PodReady(index) if !self.sets.is_empty() => self.make_pod_ready(index % self.sets.len()),
+            SimulationStep::ReconcileReplicaSet(_) | SimulationStep::PodReady(_) => {}
+            SimulationStep::SetTemplate(number) => set_template(&mut self.deployment, *number),
         }
         self.check();
     }
@@ -161,12 +163,12 @@ fn set_template(deployment: &mut Deployment, number: u8) {
     }
 }
 
-fn steps() -> impl Strategy<Value = Vec<Step>> {
+fn steps() -> impl Strategy<Value = Vec<SimulationStep>> {
     let step = prop_oneof![
-        5 => Just(Step::Reconcile),
-        5 => (0_usize..6).prop_map(Step::ReconcileReplicaSet),
-        6 => (0_usize..6).prop_map(Step::PodReady),
-        1 => (0_u8..4).prop_map(Step::SetTemplate),
+        5 => Just(SimulationStep::Reconcile),
+        5 => (0_usize..6).prop_map(SimulationStep::ReconcileReplicaSet),
+        6 => (0_usize..6).prop_map(SimulationStep::PodReady),
+        1 => (0_u8..4).prop_map(SimulationStep::SetTemplate),
     ];
     prop::collection::vec(step, 0..250)
 }
@@ -182,11 +184,11 @@ proptest! {
         }
         // From here on every controller gets its turn and the template stays the same.
         for _ in 0..200 {
-            simulation.step(&Step::Reconcile);
+            simulation.step(&SimulationStep::Reconcile);
             for index in 0..simulation.sets.len() {
-                simulation.step(&Step::ReconcileReplicaSet(index));
+                simulation.step(&SimulationStep::ReconcileReplicaSet(index));
                 for _ in 0..replicas + surge {
-                    simulation.step(&Step::PodReady(index));
+                    simulation.step(&SimulationStep::PodReady(index));
                 }
             }
         }
@@ -194,7 +196,7 @@ proptest! {
         prop_assert!(simulation.sets.len() <= 3, "two revisions of history and the current one");
         // After the rollout nothing changes.
         let before = simulation.deployment.status.clone();
-        simulation.step(&Step::Reconcile);
+        simulation.step(&SimulationStep::Reconcile);
         prop_assert_eq!(before, simulation.deployment.status);
     }
 }

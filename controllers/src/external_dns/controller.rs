@@ -103,7 +103,7 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
             }
         })
         .reads(&controller.namespaces)
-        .reads(&controller.gateway_kinds.definitions)
+        .reads(&controller.gateway_kinds.crds)
         .run(|controller, key| async move { controller.reconcile(&key).await })
 }
 

@@ -15,7 +15,7 @@ const NAMES_LIMIT_BYTES: usize = 500_000;
 const NAMESPACE_LIMIT_BYTES: usize = 200_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Target {
+pub enum RecordTarget {
     Addresses(BTreeSet<IpAddr>),
     Alias(String),
     /// The object has no address at the moment. The records stay as they are.
@@ -24,7 +24,7 @@ pub enum Target {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wanted {
-    pub target: Target,
+    pub target: RecordTarget,
     pub ttl: Option<u32>,
     pub owner: Subject,
 }
@@ -88,9 +88,9 @@ impl Names {
                 self.bytes += name.len() + 1;
             }
             match self.wanted.get(&name) {
-                Some(holder) if holder.target == target || target == Target::Pending => {}
+                Some(holder) if holder.target == target || target == RecordTarget::Pending => {}
                 // Within a namespace, a name can move to an object that works.
-                Some(holder) if holder.target != Target::Pending || holder.owner.namespace != claim.owner.namespace => {
+                Some(holder) if holder.target != RecordTarget::Pending || holder.owner.namespace != claim.owner.namespace => {
                     warn("DNSConflict", format!("The name {name} belongs to the {} {}", holder.owner.kind, holder.owner.name));
                 }
                 _ => drop(self.wanted.insert(name, Wanted { target, ttl: ttl.flatten(), owner: claim.owner.clone() })),
@@ -103,12 +103,12 @@ fn seconds(text: &str) -> Option<u32> {
     text.parse().ok().or_else(|| trireme_primitives::duration::parse(text)?.as_secs().try_into().ok())
 }
 
-fn target(listed: &[&str]) -> Option<Target> {
+fn target(listed: &[&str]) -> Option<RecordTarget> {
     let addresses: BTreeSet<IpAddr> = listed.iter().filter_map(|address| address.parse().ok()).collect();
     match listed.first().map(|first| normalized(first)) {
-        None => Some(Target::Pending),
-        Some(_) if !addresses.is_empty() => Some(Target::Addresses(addresses)),
-        Some(alias) => is_dns1123_subdomain(&alias).is_empty().then_some(Target::Alias(alias)),
+        None => Some(RecordTarget::Pending),
+        Some(_) if !addresses.is_empty() => Some(RecordTarget::Addresses(addresses)),
+        Some(alias) => is_dns1123_subdomain(&alias).is_empty().then_some(RecordTarget::Alias(alias)),
     }
 }
 
@@ -147,7 +147,7 @@ mod tests {
     fn summary(sources: &Sources) -> String {
         let names = super::collect(sources, &Holders::new());
         let records = names.wanted.iter().filter_map(|(name, wanted)| {
-            let Target::Addresses(addresses) = &wanted.target else { return None };
+            let RecordTarget::Addresses(addresses) = &wanted.target else { return None };
             let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
             Some(format!("{name}={}{}", addresses.join(","), wanted.ttl.map(|ttl| format!("/{ttl}")).unwrap_or_default()))
         });

@@ -16,7 +16,7 @@ use tokio::{
 };
 use trireme_primitives::clock::Clock;
 
-use super::{names::Target, zone::Zone};
+use super::{names::RecordTarget, zone::Zone};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The types that lead somewhere. Others, such as MX, stay beside ours.
@@ -69,24 +69,24 @@ fn of_type(name: &Name, type_: RecordType, class: DNSClass) -> Record {
 }
 
 impl Updater<'_> {
-    pub async fn set(&self, name: &str, target: &Target, ttl: u32) -> Result<(), UpdateError> {
+    pub async fn set(&self, name: &str, target: &RecordTarget, ttl: u32) -> Result<(), UpdateError> {
         let names = Names::of(name)?;
         let data: Vec<RData> = match target {
-            Target::Addresses(addresses) => addresses.iter().copied().map(IpAddr::into).collect(),
-            Target::Alias(alias) => vec![RData::CNAME(CNAME(absolute(alias)?))],
-            Target::Pending => return Ok(()),
+            RecordTarget::Addresses(addresses) => addresses.iter().copied().map(IpAddr::into).collect(),
+            RecordTarget::Alias(alias) => vec![RData::CNAME(CNAME(absolute(alias)?))],
+            RecordTarget::Pending => return Ok(()),
         };
         let records: Vec<Record> = data.into_iter().map(|data| Record::from_rdata(names.own.clone(), ttl, data)).collect();
         let replacement = deletions(&names).chain(records.iter().cloned()).collect();
         let mut conditions = vec![self.marker(&names, 0)?];
         // A server would silently drop an alias beside other records.
-        if matches!(target, Target::Alias(_)) {
+        if matches!(target, RecordTarget::Alias(_)) {
             conditions.extend(OTHER_TYPES.map(|type_| of_type(&names.own, type_, DNSClass::NONE)));
         }
         if self.send(conditions, replacement).await? {
             return Ok(());
         }
-        let absent: &[RecordType] = if matches!(target, Target::Alias(_)) { &[RecordType::ANY] } else { &TYPES };
+        let absent: &[RecordType] = if matches!(target, RecordTarget::Alias(_)) { &[RecordType::ANY] } else { &TYPES };
         let mut conditions: Vec<Record> = absent.iter().map(|type_| of_type(&names.own, *type_, DNSClass::NONE)).collect();
         conditions.push(of_type(&names.marker, RecordType::TXT, DNSClass::NONE));
         let creation = records.into_iter().chain([self.marker(&names, ttl)?]).collect();

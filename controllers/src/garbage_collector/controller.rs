@@ -37,9 +37,9 @@ const INITIAL_SYNC_TIMEOUT: Duration = Duration::from_secs(30);
 /// When to check an object again whose owner exists but was not seen by a watch.
 const UNSEEN_OWNER_RECHECK_DELAY: Duration = Duration::from_secs(60);
 const DISCOVERY_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Definitions often come by the dozen.
+/// CRDs often come by the dozen.
 const DISCOVERY_MIN_INTERVAL: Duration = Duration::from_millis(200);
-/// A discovery takes longer with each definition. While they keep coming, it gets a tenth of the time, but runs at least this often.
+/// A discovery takes longer with each CRD. While they keep coming, it gets a tenth of the time, but runs at least this often.
 const DISCOVERY_SHARE_DIVISOR: u32 = 10;
 const DISCOVERY_BUSY_INTERVAL: Duration = Duration::from_secs(5);
 /// The size of the cache of deleted owners. UIDs are never reused, so the limit is only for memory.
@@ -70,8 +70,8 @@ impl Observer for Controller {
         self.add_all(work);
     }
 
-    fn definition_gone(&self, name: &str) {
-        self.live.note_deleted_definition(name);
+    fn crd_gone(&self, name: &str) {
+        self.live.note_deleted_crd(name);
     }
 }
 
@@ -124,7 +124,7 @@ async fn watch_resources(controller: Arc<Controller>, informers: Informers, inte
                 }
             };
             let interval = (began.elapsed() * DISCOVERY_SHARE_DIVISOR).clamp(DISCOVERY_MIN_INTERVAL, DISCOVERY_BUSY_INTERVAL);
-            let _ = tokio::time::timeout(delay, controller.sync_status.definitions_changed()).await;
+            let _ = tokio::time::timeout(delay, controller.sync_status.crds_changed()).await;
             tokio::time::sleep_until(began + interval).await;
         }
     };

@@ -9,7 +9,7 @@ use trireme_controlloop::testing::{FakeApi, Stall};
 
 use crate::{namespace, testing::RunningController};
 
-const DEFINITION: &str = "widgets.example.com";
+const CRD: &str = "widgets.example.com";
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Defines widgets long after the start, and long before the next regular discovery.
@@ -17,7 +17,7 @@ async fn start() -> (FakeApi, RunningController) {
     let api = FakeApi::default();
     let running = RunningController::start(&api, super::NAME, super::start);
     sleep(35 * SECOND).await;
-    api.add(json!({"kind": "CustomResourceDefinition", "metadata": {"name": DEFINITION}}));
+    api.add(json!({"kind": "CustomResourceDefinition", "metadata": {"name": CRD}}));
     (api, running)
 }
 
@@ -44,13 +44,13 @@ async fn objects_of_a_new_kind_are_collected_or_orphaned_within_a_second() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn dependents_go_with_the_definition_of_their_owner() {
+async fn dependents_go_with_the_crd_of_their_owner() {
     let (api, running) = start().await;
     add(&api, "ConfigMap", "dependent", &[add(&api, "Widget", "owner", &[])]);
     sleep(SECOND).await;
     api.stall("widgets", Stall::Hold);
     api.delete("widgets", "owner", "Background");
-    api.delete("customresourcedefinitions", DEFINITION, "Background");
+    api.delete("customresourcedefinitions", CRD, "Background");
     sleep(SECOND).await;
     assert!(api.list("configmaps").is_empty());
     running.stop().await;
@@ -71,7 +71,7 @@ async fn a_namespace_is_not_finalized_while_a_kind_moves_to_another_version() {
     let api = FakeApi::default();
     let running = RunningController::start(&api, namespace::NAME, namespace::start);
     api.add(json!({"kind": "Namespace", "metadata": {"name": "n"}, "spec": {"finalizers": ["kubernetes"]}}));
-    api.add(json!({"kind": "CustomResourceDefinition", "metadata": {"name": DEFINITION}}));
+    api.add(json!({"kind": "CustomResourceDefinition", "metadata": {"name": CRD}}));
     add(&api, "Widget", "content", &[]);
     api.fail(Method::GET, "/widgets", 404, 1);
     api.delete("namespaces", "n", "Background");
@@ -83,10 +83,10 @@ async fn a_namespace_is_not_finalized_while_a_kind_moves_to_another_version() {
 #[tokio::test(start_paused = true)]
 async fn an_owner_is_not_removed_while_its_orphans_cannot_be_listed() {
     let (api, running) = start().await;
-    api.delete("customresourcedefinitions", DEFINITION, "Background");
+    api.delete("customresourcedefinitions", CRD, "Background");
     sleep(SECOND).await;
     api.fail(Method::GET, "/widgets", 500, usize::MAX);
-    api.add(json!({"kind": "CustomResourceDefinition", "metadata": {"name": DEFINITION}}));
+    api.add(json!({"kind": "CustomResourceDefinition", "metadata": {"name": CRD}}));
     add(&api, "Widget", "dependent", &[add(&api, "ConfigMap", "owner", &[])]);
     sleep(SECOND).await;
     api.delete("configmaps", "owner", "Orphan");

@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_mix_of_owners_has_its_answer() {
+    fn every_mix_of_owners_has_its_response() {
         use OwnerState::{Dangling, Solid, Waiting};
         let reference = |index: usize| OwnerReference { uid: index.to_string(), ..OwnerReference::default() };
         let delete = Decision::Delete;

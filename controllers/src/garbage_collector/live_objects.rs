@@ -31,12 +31,12 @@ pub struct LiveObjects {
     /// The resources that are no longer served, the latest first.
     former: Mutex<Discovery>,
     /// By name, the latest first.
-    deleted_definitions: Mutex<VecDeque<String>>,
+    deleted_crds: Mutex<VecDeque<String>>,
 }
 
 impl LiveObjects {
     pub fn new(client: Client) -> Self {
-        Self { client, discovery: Mutex::default(), former: Mutex::default(), deleted_definitions: Mutex::default() }
+        Self { client, discovery: Mutex::default(), former: Mutex::default(), deleted_crds: Mutex::default() }
     }
 
     /// Stores the result of a discovery. Keeps the resources of API groups that could not be read.
@@ -56,16 +56,16 @@ impl LiveObjects {
         *known = found;
     }
 
-    pub fn note_deleted_definition(&self, name: &str) {
-        let mut names = self.deleted_definitions.lock();
+    pub fn note_deleted_crd(&self, name: &str) {
+        let mut names = self.deleted_crds.lock();
         names.push_front(name.to_owned());
         names.truncate(FORMER_KINDS_LIMIT);
     }
 
-    /// Whether a kind was a custom one whose definition is gone. Its objects went with it, but cannot be looked up to confirm that.
+    /// Whether a kind was a custom one whose CRD is gone. Its objects went with it, but cannot be looked up to confirm that.
     pub async fn is_kind_deleted(&self, api_version: &str, kind: &str) -> Result<bool, ControllerError> {
         let name = self.former.lock().of_kind(api_version, kind).map(|former| former.name());
-        let name = name.filter(|name| self.deleted_definitions.lock().contains(name));
+        let name = name.filter(|name| self.deleted_crds.lock().contains(name));
         let Some(name) = name.filter(|_| self.resource(api_version, kind).is_err()) else { return Ok(false) };
         let found = Api::<CustomResourceDefinition>::all(self.client.clone()).get_metadata_opt(&name).await;
         Ok(found.doing(|| format!("reading the CRD {name}"))?.is_none())

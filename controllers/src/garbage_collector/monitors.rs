@@ -1,4 +1,5 @@
-//! Watches the metadata of every resource, with a shared informer if there is one. Starts and stops watches when resources are added and removed.
+//! Watches the metadata of every resource, with a shared informer if there is one. Starts and stops watches when resources are
+//! added and removed.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -36,7 +37,7 @@ pub trait Observer: Send + Sync + 'static {
     /// The object with this UID is gone.
     fn gone(&self, uid: &str);
     /// The CustomResourceDefinition with this name is gone.
-    fn definition_gone(&self, name: &str);
+    fn crd_gone(&self, name: &str);
 }
 
 /// Whether each watched resource has been listed completely.
@@ -44,9 +45,9 @@ pub trait Observer: Send + Sync + 'static {
 pub struct SyncStatus {
     /// With the start of the first list, while that is incomplete.
     listing: Mutex<HashMap<ApiResource, Option<Instant>>>,
-    /// When a definition changed that discovery has not seen yet.
+    /// When a CRD changed that discovery has not seen yet.
     outdated: Mutex<Option<Instant>>,
-    definitions_changed: Notify,
+    crds_changed: Notify,
 }
 
 impl SyncStatus {
@@ -62,8 +63,8 @@ impl SyncStatus {
         self.listing.lock().values().chain([&outdated]).flatten().any(|since| since.elapsed() < timeout)
     }
 
-    pub async fn definitions_changed(&self) {
-        self.definitions_changed.notified().await;
+    pub async fn crds_changed(&self) {
+        self.crds_changed.notified().await;
     }
 
     fn note_listed(&self, resource: &ApiResource) {
@@ -179,10 +180,10 @@ async fn monitor(
     while let Some(update) = updates.next().await {
         if resource.group == "apiextensions.k8s.io" && !matches!(update, Update::Listed) {
             if let Update::Gone { key, .. } = &update {
-                observer.definition_gone(&key.name);
+                observer.crd_gone(&key.name);
             }
             *sync_status.outdated.lock() = Some(Instant::now());
-            sync_status.definitions_changed.notify_one();
+            sync_status.crds_changed.notify_one();
         }
         match update {
             Update::Present(object) => {

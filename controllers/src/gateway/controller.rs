@@ -125,7 +125,7 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
                 controller.passes.request();
             }
         })
-        .reads(&controller.gateway_kinds.definitions)
+        .reads(&controller.gateway_kinds.crds)
         .reads(&controller.nodes)
         .reads(&controller.fronts.services)
         .reads(&controller.fronts.slices)

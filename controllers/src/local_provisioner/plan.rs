@@ -21,7 +21,7 @@ use trireme_placement::{
 
 use crate::common::volume_step::VolumeStep;
 
-/// Keeps a volume until its node has removed the folder. A node never removes the folder of a volume that does not exist.
+/// Keeps a volume until its node has removed the directory. A node never removes the directory of a volume that does not exist.
 const FINALIZER: &str = "local.trireme.io/folder";
 const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 
@@ -44,7 +44,7 @@ pub fn default_class() -> StorageClass {
     }
 }
 
-/// The folder in which the node keeps volumes, if the class may use the node.
+/// The directory in which the node keeps volumes, if the class may use the node.
 fn directory<'a>(node: &'a Node, class: &StorageClass) -> Option<&'a str> {
     annotation(&node.metadata, DIRECTORY).filter(|_| class.allows_node(node.labels()))
 }
@@ -141,7 +141,7 @@ fn affinity_to(node: &Node) -> VolumeNodeAffinity {
     VolumeNodeAffinity { required: Some(NodeSelector { node_selector_terms: vec![term] }) }
 }
 
-/// A folder has no size of its own, so the node has nothing to do.
+/// A directory has no size of its own, so the node has nothing to do.
 pub fn expand(claim: &Claim, volume: &Volume) -> VolumeStep {
     let size = storage_bytes(volume.capacity());
     if claim.phase() != "Bound" || volume.claim_uid() != Some(uid(&claim.metadata)) {

@@ -100,7 +100,7 @@ async fn delete_objects(api: &MetadataApi, found: &Discovered, objects: &[Listed
     Ok(())
 }
 
-/// Does not read the answer, which has all deleted objects in one list.
+/// Does not read the response, which has all deleted objects in one list.
 async fn delete_collection(api: &MetadataApi) -> Result<(), kube::Error> {
     let request = Request::new(api.resource_url()).delete_collection(&DeleteParams::background(), &ListParams::default());
     api.clone().into_client().request_stream(request.map_err(kube::Error::BuildRequest)?).await.map(drop)

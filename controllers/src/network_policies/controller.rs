@@ -11,7 +11,7 @@ use kube::{Api, Client};
 use parking_lot::Mutex;
 use serde_json::json;
 use trireme_controlloop::{
-    Change, ControllerError, EventKind, Informer, Next, ObjectKey, Recorder, WorkQueue, definitions,
+    Change, ControllerError, EventKind, Informer, Next, ObjectKey, Recorder, WorkQueue, crds,
     meta::{annotation, name},
 };
 use trireme_placement::{
@@ -25,7 +25,7 @@ use crate::{common::owned, context::ControllerContext};
 /// The controller's name in logs and events.
 pub const NAME: &str = POLICIES_PART;
 
-const DEFINITION: &str = include_str!("definition.yaml");
+const CRD: &str = include_str!("crd.yaml");
 
 struct Controller {
     client: Client,
@@ -41,7 +41,7 @@ struct Controller {
 
 pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        if context.shutdown.run_until_cancelled(definitions::install(&context.client, DEFINITION)).await.is_none() {
+        if context.shutdown.run_until_cancelled(crds::install(&context.client, CRD)).await.is_none() {
             return;
         }
         let policies: Arc<Informer<NetworkPolicy>> = context.informers.get();

@@ -27,7 +27,7 @@ pub enum Source<'a> {
 }
 
 #[derive(Clone, Copy)]
-pub enum Target {
+pub enum TargetValue {
     /// In percent of the pods' requests.
     Utilization(i64),
     AverageValue(i64),
@@ -69,11 +69,11 @@ impl<'a> Metric<'a> {
     }
 
     /// As in Kubernetes, `type` only matters for an object, whose target may have two values.
-    pub fn target(&self) -> Option<Target> {
-        let average = self.target.average_value.as_ref().and_then(millis).map(Target::AverageValue);
-        let value = self.target.value.as_ref().and_then(millis).map(Target::Value);
+    pub fn target(&self) -> Option<TargetValue> {
+        let average = self.target.average_value.as_ref().and_then(millis).map(TargetValue::AverageValue);
+        let value = self.target.value.as_ref().and_then(millis).map(TargetValue::Value);
         match self.source {
-            Source::Resource { .. } => average.or(self.target.average_utilization.map(i64::from).map(Target::Utilization)),
+            Source::Resource { .. } => average.or(self.target.average_utilization.map(i64::from).map(TargetValue::Utilization)),
             Source::Object(..) if self.target.type_ == "Value" => value,
             Source::Object(..) | Source::Pods(_) => average,
             Source::External(_) => average.or(value),

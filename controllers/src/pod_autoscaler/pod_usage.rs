@@ -6,7 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 use trireme_controlloop::meta::{is_deleting, name};
 use trireme_placement::pod_summary::PodSummary;
 
-use super::metric::{Metric, PodSample, Source, Target};
+use super::metric::{Metric, PodSample, Source, TargetValue};
 use crate::common::{
     pod_status::{phase, ready_condition},
     zones::lost::is_lost,
@@ -54,7 +54,7 @@ impl PodUsage {
                 }
             };
             group.count += 1.0;
-            if let (Source::Resource { name, container }, Some(Target::Utilization(_))) = (metric.source, target) {
+            if let (Source::Resource { name, container }, Some(TargetValue::Utilization(_))) = (metric.source, target) {
                 group.requested += request(pod, name, container)?;
             }
         }

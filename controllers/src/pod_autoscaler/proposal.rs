@@ -7,7 +7,7 @@ use k8s_openapi::api::autoscaling::v2::{HPAScalingRules, HorizontalPodAutoscaler
 use trireme_placement::pod_summary::PodSummary;
 
 use super::{
-    metric::{Measured, Metric, Target, millis},
+    metric::{Measured, Metric, TargetValue, millis},
     pod_usage::{PodGroup, PodUsage},
 };
 use crate::common::{
@@ -55,7 +55,7 @@ impl Workload {
                 if usage.measured.count == 0.0 {
                     return Err("did not receive metrics for targeted pods (pods might be unready)".to_owned());
                 }
-                if let Target::Utilization(_) = target {
+                if let TargetValue::Utilization(_) = target {
                     if usage.measured.requested == 0.0 {
                         return Err("no metrics returned matched known pods".to_owned());
                     }
@@ -64,11 +64,11 @@ impl Workload {
                 current.average_value = Some(metric.quantity(usage.used / usage.measured.count));
                 self.for_usage(&usage, target)
             }
-            (&Measured::Total(total), Some(Target::Value(target))) => {
+            (&Measured::Total(total), Some(TargetValue::Value(target))) => {
                 current.value = Some(metric.quantity(total as f64));
                 self.for_ratio(total as f64 / target as f64)?
             }
-            (&Measured::Total(total), Some(Target::AverageValue(target))) => {
+            (&Measured::Total(total), Some(TargetValue::AverageValue(target))) => {
                 current.average_value = Some(metric.quantity((total as f64 / f64::from(self.existing.max(1))).ceil()));
                 let needed = total as f64 / target as f64;
                 if self.tolerated.contains(&(needed / f64::from(self.existing))) { self.existing } else { rounded_up(needed) }
@@ -95,11 +95,13 @@ impl Workload {
     }
 
     /// Pods without a trusted metric count against the change: as idle when scaling up, and as busy when scaling down.
-    fn for_usage(&self, usage: &PodUsage, target: Target) -> i32 {
+    fn for_usage(&self, usage: &PodUsage, target: TargetValue) -> i32 {
         let PodUsage { measured, used, starting, without_metric } = *usage;
         let (wanted, used_if_busy) = match target {
-            Target::Utilization(percent) => (percent as f64, without_metric.requested * percent.max(100) as f64 / 100.0),
-            Target::AverageValue(amount) | Target::Value(amount) => (amount as f64, without_metric.count * amount as f64),
+            TargetValue::Utilization(percent) => (percent as f64, without_metric.requested * percent.max(100) as f64 / 100.0),
+            TargetValue::AverageValue(amount) | TargetValue::Value(amount) => {
+                (amount as f64, without_metric.count * amount as f64)
+            }
         };
         let measured_level = level(target, used, &[measured]);
         let is_up = measured_level > wanted;
@@ -122,9 +124,11 @@ impl Workload {
 }
 
 /// The usage of some pods, in the unit of the target.
-fn level(target: Target, used: f64, groups: &[PodGroup]) -> f64 {
+fn level(target: TargetValue, used: f64, groups: &[PodGroup]) -> f64 {
     match target {
-        Target::Utilization(_) => (used * 100.0 / groups.iter().map(|group| group.requested).sum::<f64>()).trunc(),
-        Target::AverageValue(_) | Target::Value(_) => (used / groups.iter().map(|group| group.count).sum::<f64>()).trunc(),
+        TargetValue::Utilization(_) => (used * 100.0 / groups.iter().map(|group| group.requested).sum::<f64>()).trunc(),
+        TargetValue::AverageValue(_) | TargetValue::Value(_) => {
+            (used / groups.iter().map(|group| group.count).sum::<f64>()).trunc()
+        }
     }
 }

@@ -87,7 +87,7 @@ impl MetricValue {
     }
 }
 
-/// Users choose the names, and the controller has more rights than they do.
+/// Users choose the names, and the controller has more permissions than they do.
 fn encoded(text: &str) -> PercentEncode<'_> {
     const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
     utf8_percent_encode(text, RESERVED)
@@ -108,7 +108,7 @@ impl Requests {
         Self { client, discovery: Mutex::default() }
     }
 
-    async fn get<Answer: DeserializeOwned>(&self, path: &str) -> Result<Answer, String> {
+    async fn get<Response: DeserializeOwned>(&self, path: &str) -> Result<Response, String> {
         let request = Request::get(path).body(Vec::new()).map_err(|error| error.to_string())?;
         self.client.request(request).await.map_err(|error| message(&error))
     }

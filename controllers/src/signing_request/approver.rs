@@ -88,8 +88,8 @@ impl Controller {
             non_resource_attributes: None,
         };
         let review = SubjectAccessReview { spec, ..SubjectAccessReview::default() };
-        let answer = Api::all(self.client.clone()).create(&PostParams::default(), &review).await;
-        let answer = answer.doing(|| "reviewing the access of a requester".to_owned())?;
-        Ok(answer.status.is_some_and(|status| status.allowed))
+        let response = Api::all(self.client.clone()).create(&PostParams::default(), &review).await;
+        let response = response.doing(|| "reviewing the access of a requester".to_owned())?;
+        Ok(response.status.is_some_and(|status| status.allowed))
     }
 }

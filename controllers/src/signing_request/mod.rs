@@ -1,4 +1,4 @@
-//! The controllers of CertificateSigningRequests. The signer needs the authority's key, so it is a part of the API server.
+//! The controllers of CertificateSigningRequests. The signer needs the CA's key, so it is a part of the API server.
 
 pub mod approver;
 pub mod cleaner;

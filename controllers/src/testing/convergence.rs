@@ -48,7 +48,7 @@ pub struct Scenario<'a> {
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum ScenarioStep {
     Write,
     FailedWrite,
     Event,
@@ -60,16 +60,16 @@ enum Step {
     Crash,
 }
 
-fn any_step() -> impl Strategy<Value = Step> {
+fn any_step() -> impl Strategy<Value = ScenarioStep> {
     prop_oneof![
-        10 => Just(Step::Write),
-        1 => Just(Step::FailedWrite),
-        2 => Just(Step::Event),
-        4 => Just(Step::World),
-        2 => (0..60_usize).prop_map(Step::Stall),
-        2 => Just(Step::CatchUp),
-        3 => Just(Step::Second),
-        2 => Just(Step::Crash),
+        10 => Just(ScenarioStep::Write),
+        1 => Just(ScenarioStep::FailedWrite),
+        2 => Just(ScenarioStep::Event),
+        4 => Just(ScenarioStep::World),
+        2 => (0..60_usize).prop_map(ScenarioStep::Stall),
+        2 => Just(ScenarioStep::CatchUp),
+        3 => Just(ScenarioStep::Second),
+        2 => Just(ScenarioStep::Crash),
     ]
 }
 
@@ -88,7 +88,7 @@ impl Scenario<'_> {
         result.unwrap_or_else(|failure| panic!("{failure:?}"));
     }
 
-    async fn run(&self, order: &[usize], steps: &[Step]) -> Value {
+    async fn run(&self, order: &[usize], steps: &[ScenarioStep]) -> Value {
         let clock = PausedClock::start();
         let permits = Arc::new(Semaphore::new(0));
         let api = &FakeApi::with_clock(clock.clone()).with_write_permits(permits.clone());
@@ -96,23 +96,23 @@ impl Scenario<'_> {
         let mut events = order.iter().map(|position| self.events[*position]);
         (self.setup)(api);
         let mut running = start();
-        for step in steps.iter().chain([&Step::CatchUp]) {
+        for step in steps.iter().chain([&ScenarioStep::CatchUp]) {
             sleep(UNTIL_IDLE).await;
             match step {
-                Step::Write => _ = self.pass_one_write(api, &permits).await,
-                Step::FailedWrite => {
+                ScenarioStep::Write => _ = self.pass_one_write(api, &permits).await,
+                ScenarioStep::FailedWrite => {
                     api.set_down(true);
                     self.pass_one_write(api, &permits).await;
                     api.set_down(false);
                 }
-                Step::Event => events.next().into_iter().for_each(|event| event(api)),
-                Step::World => (self.world)(api, clock.now()),
-                Step::Stall(choice) => {
+                ScenarioStep::Event => events.next().into_iter().for_each(|event| event(api)),
+                ScenarioStep::World => (self.world)(api, clock.now()),
+                ScenarioStep::Stall(choice) => {
                     watched(api).iter().cycle().skip(*choice).take(1).for_each(|plural| api.stall(plural, Stall::Hold));
                 }
-                Step::CatchUp => watched(api).iter().for_each(|plural| api.stall(plural, Stall::Flow)),
-                Step::Second => sleep(Duration::from_secs(1)).await,
-                Step::Crash => {
+                ScenarioStep::CatchUp => watched(api).iter().for_each(|plural| api.stall(plural, Stall::Flow)),
+                ScenarioStep::Second => sleep(Duration::from_secs(1)).await,
+                ScenarioStep::Crash => {
                     running.stop().await;
                     running = start();
                 }

@@ -19,7 +19,7 @@ use trireme_placement::{
 use super::workloads::Workloads;
 use crate::{common::pod_status, context::ControllerContext, node_lifecycle::node_of};
 
-pub const DEFINITIONS: &str = include_str!("definitions.yaml");
+pub const CRDS: &str = include_str!("crds.yaml");
 
 /// By their labels.
 pub type Zones = BTreeMap<String, ZoneStatus>;

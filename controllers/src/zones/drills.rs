@@ -28,7 +28,7 @@ use crate::endpoint_slice::plan::SERVICE_NAME;
 
 /// Every node watches the drills, so their status is not written more often.
 const PASS_INTERVAL: Duration = Duration::from_secs(1);
-/// As in `definitions.yaml`.
+/// As in `crds.yaml`.
 const MAX_TARGETS: usize = 20;
 
 struct Drills<'a> {

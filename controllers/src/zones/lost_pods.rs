@@ -24,7 +24,7 @@ pub struct Replicas {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum LostPodAction {
     /// It has no available replacement, so it is not even evicted when its toleration ends.
     Keep,
     /// It has an available replacement, but must not be deleted right now.
@@ -36,24 +36,26 @@ pub enum Step {
 
 /// Returns one step for each pod.
 ///
-/// A lost pod has no replacement of its own: the workload needs as many of its lost pods as it lacks available ones. An owner deletes
-/// first the pods that do not run, and then those that are not ready. So a pod is restored only if that order spares it.
-pub fn next_steps(pods: &[LostPod], replicas: Replicas) -> Vec<Step> {
+/// A lost pod has no replacement of its own: the workload needs as many of its lost pods as it lacks available ones. An owner
+/// deletes first the pods that do not run, and then those that are not ready. So a pod is restored only if that order spares it.
+pub fn next_steps(pods: &[LostPod], replicas: Replicas) -> Vec<LostPodAction> {
     let is_back = |pod: &LostPod| matches!(pod.machine, Machine::Back(_));
     let mut best_first: Vec<usize> = (0..pods.len()).collect();
     best_first.sort_by_key(|position| Reverse((is_back(&pods[*position]), pods[*position].is_ready)));
     let needed = replicas.wanted.saturating_sub(replicas.available);
     let not_running = replicas.wanted.saturating_sub(replicas.running);
-    let mut steps = vec![Step::Keep; pods.len()];
+    let mut steps = vec![LostPodAction::Keep; pods.len()];
     for (rank, position) in best_first.into_iter().enumerate() {
         let pod = pods[position];
         let is_needed = rank < needed;
         steps[position] = match pod.machine {
-            Machine::Back(time) if is_needed && (pod.is_ready || rank < not_running || time >= RACE_TIME) => Step::Restore,
-            _ if is_needed => Step::Keep,
-            Machine::Gone { .. } => Step::Delete,
-            Machine::Back(time) if time >= CATCH_UP_TIME => Step::Delete,
-            Machine::Back(_) | Machine::Unconfirmed => Step::Wait,
+            Machine::Back(time) if is_needed && (pod.is_ready || rank < not_running || time >= RACE_TIME) => {
+                LostPodAction::Restore
+            }
+            _ if is_needed => LostPodAction::Keep,
+            Machine::Gone { .. } => LostPodAction::Delete,
+            Machine::Back(time) if time >= CATCH_UP_TIME => LostPodAction::Delete,
+            Machine::Back(_) | Machine::Unconfirmed => LostPodAction::Wait,
         };
     }
     steps
@@ -61,7 +63,7 @@ pub fn next_steps(pods: &[LostPod], replicas: Replicas) -> Vec<Step> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Step::*, *};
+    use super::{LostPodAction::*, *};
 
     #[test]
     fn a_lost_pod_goes_only_when_the_workload_no_longer_needs_it() {
@@ -69,7 +71,7 @@ mod tests {
         let responding = LostPod { machine: Machine::Unconfirmed, ..gone };
         let back = |seconds, is_ready| LostPod { machine: Machine::Back(Duration::from_secs(seconds)), is_ready };
         // Of three wanted replicas, how many of the other pods are running and available.
-        let cases: [(&[LostPod], usize, usize, &[Step]); 12] = [
+        let cases: [(&[LostPod], usize, usize, &[LostPodAction]); 12] = [
             (&[gone], 3, 2, &[Keep]),
             (&[gone], 3, 3, &[Delete]),
             (&[gone, gone], 3, 2, &[Keep, Delete]),

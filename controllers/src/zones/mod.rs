@@ -41,7 +41,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tokio::sync::watch;
-use trireme_controlloop::{ControllerError, definitions, informer::Informer};
+use trireme_controlloop::{ControllerError, crds, informer::Informer};
 use trireme_placement::{
     pod_summary::PodSummary,
     zones::{Evacuation, Zone, ZonePolicy},
@@ -50,7 +50,7 @@ use trireme_primitives::zones::FAILOVER_PART;
 
 use self::{
     budget::Budget,
-    controller::{Controller, DEFINITIONS},
+    controller::{CRDS, Controller},
     suspicion::Suspicion,
     workloads::Workloads,
 };
@@ -79,7 +79,7 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
 }
 
 async fn follow_zones(context: ControllerContext, suspicion: &Suspicion) {
-    definitions::install(&context.client, DEFINITIONS).await;
+    crds::install(&context.client, CRDS).await;
     let objects: Arc<Informer<Zone>> = context.informers.get();
     let policies: Arc<Informer<ZonePolicy>> = context.informers.get();
     let evacuations: Arc<Informer<Evacuation>> = context.informers.get();

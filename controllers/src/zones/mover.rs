@@ -1,4 +1,5 @@
-//! Finds the workloads that have too few pods in a zone that has returned, and starts their moves: one at a time for each workload.
+//! Finds the workloads that have too few pods in a zone that has returned, and starts their moves: one at a time for each
+//! workload.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -36,7 +37,7 @@ use crate::{
 
 const PASS_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a zone waits for workloads that are in a rollout or have pods that are not ready.
-const PATIENCE: Duration = Duration::from_secs(300);
+const ROLLOUT_WAIT_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// What a workload needs for one zone.
 enum Need {
@@ -147,7 +148,7 @@ impl Mover<'_> {
             }
             match self.need(&workload, &zone.label, &mut room) {
                 Need::Nothing => {}
-                Need::Later => is_done &= self.last_progress.elapsed() >= PATIENCE,
+                Need::Later => is_done &= self.last_progress.elapsed() >= ROLLOUT_WAIT_TIMEOUT,
                 Need::Move(_) if self.allowance < 1.0 => {
                     self.last_progress = Instant::now();
                     return false;

@@ -1,5 +1,5 @@
-//! Moves one pod: marks it so that its owner starts another one, waits until that is available in a better zone, takes the old pod
-//! out of its Services, and evicts it. All state is in the mark, so a new leader can go on.
+//! Moves one pod: marks it so that its owner starts another one, waits until that is available in a better zone, takes the old
+//! pod out of its Services, and evicts it. All state is in the mark, so a new leader can go on.
 
 use std::{sync::Arc, time::Duration};
 
@@ -162,6 +162,6 @@ async fn evict(client: &Client, pod: &PodSummary, dry_run: &[&str]) -> Result<()
         "apiVersion": "policy/v1", "kind": "Eviction", "metadata": { "name": key.name },
         "deleteOptions": { "preconditions": { "uid": pod.metadata.uid }, "dryRun": dry_run },
     });
-    let answer: Result<Value, _> = api.create_subresource("eviction", &key.name, &PostParams::default(), &eviction).await;
-    answer.map(drop).doing(|| format!("evicting pod {key}"))
+    let response: Result<Value, _> = api.create_subresource("eviction", &key.name, &PostParams::default(), &eviction).await;
+    response.map(drop).doing(|| format!("evicting pod {key}"))
 }

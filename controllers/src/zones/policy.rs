@@ -114,7 +114,7 @@ pub struct ClusterPolicy {
 }
 
 impl ClusterPolicy {
-    /// The defaults are those of `definitions.yaml`, for a cluster without a ZonePolicy.
+    /// The defaults are those of `crds.yaml`, for a cluster without a ZonePolicy.
     pub fn of(spec: &ZonePolicySpec) -> ClusterPolicy {
         ClusterPolicy {
             for_pods: Policy {
@@ -138,7 +138,7 @@ pub fn policy_annotations(object: &ObjectMeta) -> Vec<&'static str> {
 }
 
 /// A message for each annotation whose value means nothing.
-pub fn complaints(object: &ObjectMeta) -> Vec<String> {
+pub fn problems(object: &ObjectMeta) -> Vec<String> {
     type IsValid = fn(&str) -> bool;
     let rules: [(&str, IsValid, &str); 4] = [
         (ON_LOSS, |text| on_loss(text).is_some(), "replace, hold, or a time such as 10m"),
@@ -146,15 +146,15 @@ pub fn complaints(object: &ObjectMeta) -> Vec<String> {
         (ON_RETURN, |text| on_return(text).is_some(), "move or stay"),
         (NOT_READY_AFTER, |text| delay(text).is_some(), "a time such as 5s"),
     ];
-    let complain = |(key, is_valid, expected): (&str, IsValid, &str)| {
+    let report_problem = |(key, is_valid, expected): (&str, IsValid, &str)| {
         let text: String = annotation(object, key).filter(|text| !is_valid(text))?.chars().take(40).collect();
         Some(format!("The annotation {key} has no effect: {text:?} must be {expected}"))
     };
-    rules.into_iter().filter_map(complain).collect()
+    rules.into_iter().filter_map(report_problem).collect()
 }
 
-/// Whether somebody has said how long the pod stays on an unreachable node. Without its template, a user's 300 s cannot be told from
-/// those of admission.
+/// Whether somebody has said how long the pod stays on an unreachable node. Without its template, a user's 300 s cannot be told
+/// from those of admission.
 pub fn has_own_toleration(of_pod: &[Toleration], of_template: &[Toleration]) -> bool {
     let taint = Taint { key: UNREACHABLE.to_owned(), effect: "NoExecute".to_owned(), ..Taint::default() };
     let taint = nodes::Taint::new(&taint);
@@ -220,11 +220,11 @@ mod tests {
         let expected =
             Policy { on_loss, when_full: WhenFull::Wait, on_return: OnReturn::Move, not_ready_after: Some(Duration::ZERO) };
         assert_eq!(cluster.for_pods.with(&namespace).with(&workload), expected);
-        let complaint =
+        let problem =
             r#"The annotation trireme.io/when-zones-are-full has no effect: "sometimes" must be preempt, preempt-later or wait"#;
-        assert_eq!(complaints(&workload), [complaint]);
+        assert_eq!(problems(&workload), [problem]);
         for invalid in ["", "-1s", "10", "99999999999h"] {
-            assert_eq!(complaints(&annotated(json!({ ON_LOSS: invalid }))).len(), 1, "{invalid:?}");
+            assert_eq!(problems(&annotated(json!({ ON_LOSS: invalid }))).len(), 1, "{invalid:?}");
         }
     }
 

@@ -1,6 +1,6 @@
-//! Replaces the pods of lost machines, make before break. A pod gets the condition `trireme.io/Lost`, so that its owner starts another
-//! one. It is deleted when that one is available, and loses the condition if its machine returns first. All state that matters is in
-//! the pods, so a new leader can go on.
+//! Replaces the pods of lost machines, make before break. A pod gets the condition `trireme.io/Lost`, so that its owner starts
+//! another one. It is deleted when that one is available, and loses the condition if its machine returns first. All state that
+//! matters is in the pods, so a new leader can go on.
 
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -15,7 +15,7 @@ use trireme_placement::{eviction_marks::is_protected, nodes::taints, pod_summary
 
 use super::{
     controller::{Controller, FollowedPods},
-    lost_pods::{LostPod, Replicas, Step, next_steps},
+    lost_pods::{LostPod, LostPodAction, Replicas, next_steps},
     outages::{Machine, ObservedNode, Outages},
     pod_writes::{self, Write},
     policy::{Fate, PodOnSilentNode, has_own_toleration},
@@ -173,16 +173,16 @@ impl Replacer<'_> {
         let (lost, replacements): (Vec<_>, Vec<_>) = marked.into_iter().partition(|pod| is_lost(pod));
         let steps = match &workload {
             Some(workload) => self.steps_of(workload, &lost, plan),
-            None => vec![Step::Restore; lost.len()],
+            None => vec![LostPodAction::Restore; lost.len()],
         };
         let mut waiting_for_room = 0;
         for (pod, step) in lost.into_iter().zip(steps) {
-            waiting_for_room += usize::from(step == Step::Restore || !self.may_preempt_for(&pod, workload.as_ref()));
+            waiting_for_room += usize::from(step == LostPodAction::Restore || !self.may_preempt_for(&pod, workload.as_ref()));
             match step {
-                Step::Keep => _ = plan.held.kept.insert(uid(&pod.metadata).to_owned()),
-                Step::Wait => {}
-                Step::Delete => plan.writes.push((pod, Write::Delete)),
-                Step::Restore => plan.writes.push((pod, Write::Restore)),
+                LostPodAction::Keep => _ = plan.held.kept.insert(uid(&pod.metadata).to_owned()),
+                LostPodAction::Wait => {}
+                LostPodAction::Delete => plan.writes.push((pod, Write::Delete)),
+                LostPodAction::Restore => plan.writes.push((pod, Write::Restore)),
             }
         }
         // The owner is about to delete the pods that it has too many of.
@@ -197,7 +197,7 @@ impl Replacer<'_> {
         pods
     }
 
-    fn steps_of(&self, workload: &Workload, lost: &[Arc<PodSummary>], plan: &mut Plan) -> Vec<Step> {
+    fn steps_of(&self, workload: &Workload, lost: &[Arc<PodSummary>], plan: &mut Plan) -> Vec<LostPodAction> {
         let machine = |pod: &PodSummary| self.outages.machine(node_of(pod).unwrap_or_default(), Instant::now());
         let mut others = self.counted_pods(workload);
         plan.visited_pods += others.len();

@@ -1,4 +1,5 @@
-//! Keeps the state of each zone, and shows it in a `Zone` object, in events and in metrics. A new leader goes on from the objects.
+//! Keeps the state of each zone, and shows it in a `Zone` object, in events and in metrics. A new leader goes on from the
+//! objects.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -14,7 +15,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio::{sync::Notify, time::sleep};
 use trireme_controlloop::{
-    Change, ControllerError, EventKind, Informer, ObjectKey, definitions,
+    Change, ControllerError, EventKind, Informer, ObjectKey, crds,
     error::{Doing, is_already_exists, is_not_found},
     meta::name,
 };
@@ -26,7 +27,7 @@ use trireme_placement::{
 use trireme_primitives::names::is_dns1123_subdomain;
 
 use super::{
-    controller::{Controller, DEFINITIONS, Zones},
+    controller::{CRDS, Controller, Zones},
     evacuation,
     state::{self, Observed},
     suspicion::Suspicion,
@@ -57,7 +58,7 @@ pub async fn run(controller: &Controller, suspicion: &Suspicion, objects: &Infor
         if let Err(error) = write_objects(controller, objects, &zones).await {
             tracing::warn!(%error, "failed to write the state of the zones; retrying");
             if matches!(&error, ControllerError::Api { source, .. } if is_not_found(source)) {
-                definitions::install(&controller.context.client, DEFINITIONS).await;
+                crds::install(&controller.context.client, CRDS).await;
             }
         }
         sleep(pause::after_nodes(controller.nodes.count(), MIN_PAUSE)).await;

@@ -17,7 +17,7 @@ use trireme_controlloop::{
 };
 use trireme_placement::{pod_summary::PodSummary, single_writer::must_not_run_twice, zones::ZonePolicy};
 
-use super::policy::{ClusterPolicy, Policy, complaints, policy_annotations};
+use super::policy::{ClusterPolicy, Policy, policy_annotations, problems};
 use crate::{context::ControllerContext, replica_set::ReplicaOwner};
 
 /// The owner of pods.
@@ -186,9 +186,9 @@ fn owner_in<K: Watched>(owners: &Informer<K>, dependent: &ObjectMeta) -> Option<
 fn warn_of_annotations<K: Watched>(informer: &Informer<K>, recorder: &Recorder, template: fn(&K) -> Option<&PodTemplateSpec>) {
     let recorder = recorder.clone();
     informer.on_later_change(move |change| {
-        let all_complaints = |object: &K| {
+        let all_problems = |object: &K| {
             let of_template = template(object).and_then(|template| template.metadata.as_ref());
-            std::iter::once(object.meta()).chain(of_template).flat_map(complaints).collect::<Vec<String>>()
+            std::iter::once(object.meta()).chain(of_template).flat_map(problems).collect::<Vec<String>>()
         };
         let object = change.object();
         let owner = controller_of(object.meta()).map(|owner| owner.kind.as_str());
@@ -196,10 +196,10 @@ fn warn_of_annotations<K: Watched>(informer: &Informer<K>, recorder: &Recorder, 
             _ if matches!(owner, Some("Deployment" | "ReplicaSet" | "ReplicationController" | "StatefulSet")) => return,
             Change::Deleted(_) => return,
             Change::Added(_) => Vec::new(),
-            Change::Updated { old, .. } => all_complaints(old),
+            Change::Updated { old, .. } => all_problems(old),
         };
-        for complaint in all_complaints(object).into_iter().filter(|complaint| !known.contains(complaint)) {
-            recorder.event(&**object, EventKind::Warning, "InvalidZonePolicy", complaint);
+        for problem in all_problems(object).into_iter().filter(|problem| !known.contains(problem)) {
+            recorder.event(&**object, EventKind::Warning, "InvalidZonePolicy", problem);
         }
     });
 }

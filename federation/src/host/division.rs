@@ -19,7 +19,7 @@ use crate::{
     objects::Replicas,
     rules::Rule,
     shares::{Shares, divide, sum, without_gap},
-    state::{Division, Found, LIST_PATIENCE, Member},
+    state::{Division, Found, INITIAL_LIST_TIMEOUT, Member},
 };
 
 /// Replicas that do not become ready in their new member leave the old one after this time.
@@ -99,12 +99,12 @@ impl Divided<'_> {
 
 /// A member that does not list its nodes and pods in time has none.
 fn free_room(member: &Member, demand: &Demand) -> Option<u64> {
-    let Some(session) = member.session() else { return (member.since.lock().elapsed() >= LIST_PATIENCE).then_some(0) };
+    let Some(session) = member.session() else { return (member.since.lock().elapsed() >= INITIAL_LIST_TIMEOUT).then_some(0) };
     let asked_at = session.room_asked_at.get_or_init(Instant::now);
     let nodes: Arc<Informer<Node>> = session.informers.get();
     let pods: Arc<Informer<PodSummary>> = session.informers.get();
     if nodes.synced().now_or_never().and(pods.synced().now_or_never()).is_none() {
-        return (asked_at.elapsed() >= LIST_PATIENCE).then_some(0);
+        return (asked_at.elapsed() >= INITIAL_LIST_TIMEOUT).then_some(0);
     }
     let (nodes, pods) = (nodes.list(), pods.list());
     let phase_of = |pod: &PodSummary| pod.status.as_ref().and_then(|status| status.phase.clone());

@@ -58,7 +58,7 @@ pub async fn run(federation: Arc<Federation>) {
             placements.iter().flat_map(|placement| &placement.spec.objects).map(|entry| entry.api_version.as_str()).collect();
         discovered.retain(|version: &String, _| versions.contains(version.as_str()));
         for version in versions {
-            // After a failure the last answer stays, so that a restart of another server changes nothing.
+            // After a failure the last response stays, so that a restart of another server changes nothing.
             if let Ok(resources) = discover(&federation.config.shared_client, version).await {
                 discovered.insert(version.to_owned(), resources);
             }

@@ -21,7 +21,7 @@ use trireme_controlloop::{
 use crate::{
     objects::{PlacedIn, Placement, PlacementStatus, READY},
     rules::Rules,
-    state::{Federation, Found, LIST_PATIENCE},
+    state::{Federation, Found, INITIAL_LIST_TIMEOUT},
     writer::has_content,
 };
 
@@ -80,7 +80,7 @@ fn count(federation: &Federation) -> Option<HashMap<String, Tally>> {
                 Found::Present(copy) if has_content(&copy, wanted) => placed.current += 1,
                 Found::Present(_) | Found::Absent => {}
                 Found::Unknown => {
-                    let seconds = LIST_PATIENCE.as_secs();
+                    let seconds = INITIAL_LIST_TIMEOUT.as_secs();
                     tally
                         .problems
                         .insert(format!("{name} has not listed {} within {seconds} s; it may lack the kind", key.kind.name));

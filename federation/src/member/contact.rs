@@ -46,7 +46,7 @@ pub async fn run(federation: Arc<Federation>, member: Arc<Member>, cluster: Arc<
         let probed = probed.unwrap_or_else(|_| Err(anyhow!("no response within {} s", PROBE_TIMEOUT.as_secs())));
         match &probed {
             Ok(client) => {
-                tracker.on_answer(Instant::now());
+                tracker.on_response(Instant::now());
                 connection = Some(client.clone());
             }
             Err(_) => {

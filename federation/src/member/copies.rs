@@ -19,7 +19,7 @@ use crate::{
     key::{Key, Kind},
     objects::{MemberCluster, RecordedKind},
     retention::is_never_deleted,
-    state::{Federation, LIST_PATIENCE, Session},
+    state::{Federation, INITIAL_LIST_TIMEOUT, Session},
     writer::WriteError,
 };
 
@@ -115,7 +115,7 @@ async fn reconcile(federation: Arc<Federation>, session: Arc<Session>, key: Key)
     let Some(cache) = session.cache(&key.kind) else {
         // If the list never comes, the report must say so.
         federation.has_news.notify_one();
-        return Ok(if wanted.is_some() { Next::After(LIST_PATIENCE) } else { Next::Done });
+        return Ok(if wanted.is_some() { Next::After(INITIAL_LIST_TIMEOUT) } else { Next::Done });
     };
     let current = session.copy_in(&cache, &key);
     let writer = &session.copy_writer;

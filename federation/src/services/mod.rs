@@ -7,11 +7,11 @@ mod view;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::time::{sleep, timeout};
-use trireme_controlloop::{ControllerError, EventKind, Next, ObjectKey, definitions, run_workers};
+use trireme_controlloop::{ControllerError, EventKind, Next, ObjectKey, crds, run_workers};
 
 use self::{import::Importer, view::Offer};
 use crate::{
-    service_objects::DEFINITIONS,
+    service_objects::CRDS,
     state::{Federation, Session},
     writer::WriteError,
 };
@@ -19,7 +19,7 @@ use crate::{
 const WORKERS: usize = 4;
 const PASS_TIMEOUT: Duration = Duration::from_secs(60);
 const LIST_WAIT: Duration = Duration::from_millis(500);
-const DEFINITION_RETRY_PAUSE: Duration = Duration::from_secs(5);
+const CRD_RETRY_PAUSE: Duration = Duration::from_secs(5);
 const FOREIGN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Passes each changed Service on to all members.
@@ -41,9 +41,9 @@ pub async fn run(federation: Arc<Federation>, session: Arc<Session>) {
             here.add(ObjectKey::of(&**change.object()));
         }
     });
-    while let Err(error) = definitions::create_missing(&session.client, DEFINITIONS).await {
+    while let Err(error) = crds::create_missing(&session.client, CRDS).await {
         warn(&federation, &session, format!("Cannot create the CRDs for multi-cluster Services: {error}"));
-        sleep(DEFINITION_RETRY_PAUSE).await;
+        sleep(CRD_RETRY_PAUSE).await;
     }
     tokio::join!(session.exports.synced(), session.imports.synced());
     let following_namespaces = async {

@@ -54,10 +54,10 @@ pub enum Reply {
     Metrics(String),
 }
 
-/// The file with the id of the proxy that takes new connections. A proxy that finds anything else there finishes its connections and
-/// ends. If the file is missing, it ends at once.
-pub fn current_proxy_file(folder: &Path) -> PathBuf {
-    folder.join("current")
+/// The file with the id of the proxy that takes new connections. A proxy that finds anything else there finishes its connections
+/// and ends. If the file is missing, it ends at once.
+pub fn current_proxy_file(dir: &Path) -> PathBuf {
+    dir.join("current")
 }
 
 pub async fn send(to: &mut (impl AsyncWrite + Unpin), message: &impl Serialize) -> io::Result<()> {

@@ -1,9 +1,9 @@
-//! Keeps the stored table readable for the nodes of release 0.3, which serve it during an upgrade. One filter that they do not know
-//! would make them keep the old routes of a whole shard.
+//! Keeps the stored table readable for the nodes of release 0.3, which serve it during an upgrade. One filter that they do not
+//! know would make them keep the old routes of a whole shard.
 
 use crate::{
     patterns::{enclosing_regex, regex},
-    table::{Filter, Item, PathChange, PathMatch, Rule, Target, UNAVAILABLE},
+    table::{BackendTarget, Filter, Item, PathChange, PathMatch, Rule, UNAVAILABLE},
 };
 
 /// Replaces each rule that older nodes cannot follow with a stand-in that contains it.
@@ -58,7 +58,7 @@ fn stand_in(rule: &Rule) -> Option<Rule> {
         backend.filters.retain(is_known);
         // No filter acts on a connection that is passed on as it is.
         if is_closed {
-            backend.target = Target::Invalid(UNAVAILABLE);
+            backend.target = BackendTarget::Invalid(UNAVAILABLE);
         }
     }
     Some(stand_in)

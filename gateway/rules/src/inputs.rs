@@ -39,7 +39,7 @@ pub struct Inputs {
     pub ingresses: Vec<Arc<Ingress>>,
     /// All kinds of the Gateway API.
     pub gateway_objects: Vec<Arc<dyn Object>>,
-    /// The version of its definitions, such as `v1.6.1`.
+    /// The version of its CRDs, such as `v1.6.1`.
     pub bundle_version: String,
     pub services: Lookup<Service>,
     pub secrets: Lookup<SecretSummary>,
@@ -168,7 +168,7 @@ impl Lookup<SecretSummary> {
 }
 
 /// Whether the PEM has a certificate that can be a CA's.
-pub(crate) fn has_authority(text: &str) -> bool {
+pub(crate) fn has_ca(text: &str) -> bool {
     !Roots::from_pem(text).is_empty()
 }
 
@@ -177,7 +177,7 @@ pub(crate) fn has_authority(text: &str) -> bool {
 #[serde(from = "ConfigMap")]
 pub struct ConfigMapSummary {
     metadata: ObjectMeta,
-    pub authorities: Option<String>,
+    pub ca_bundle: Option<String>,
     /// `None` if they are too large.
     entries: Option<BTreeMap<String, String>>,
 }
@@ -188,11 +188,11 @@ impl From<ConfigMap> for ConfigMapSummary {
     fn from(map: ConfigMap) -> Self {
         let mut entries = map.data.unwrap_or_default();
         let text = entries.remove("ca.crt");
-        let authorities = text.and_then(|text| trireme_text::decode(text.as_bytes()).map(|clean| clean.into_owned()));
+        let ca_bundle = text.and_then(|text| trireme_text::decode(text.as_bytes()).map(|clean| clean.into_owned()));
         let bytes: usize = entries.iter().map(|(key, value)| key.len() + value.len()).sum();
         ConfigMapSummary {
             metadata: identity(map.metadata),
-            authorities,
+            ca_bundle,
             entries: (bytes <= SETTINGS_LIMIT_BYTES).then_some(entries),
         }
     }

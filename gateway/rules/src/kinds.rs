@@ -1,4 +1,4 @@
-//! The kinds of the Gateway API, with their specs as JSON. The definitions that the user has applied validate them.
+//! The kinds of the Gateway API, with their specs as JSON. The CRDs that the user has applied validate them.
 
 use std::fmt::Debug;
 
@@ -71,7 +71,7 @@ kind!(GRPCRoute, "v1" / "grpcroutes", NamespaceResourceScope);
 kind!(TLSRoute, "v1" / "tlsroutes", NamespaceResourceScope);
 kind!(TCPRoute, "v1" / "tcproutes", NamespaceResourceScope);
 kind!(BackendTLSPolicy, "v1" / "backendtlspolicies", NamespaceResourceScope);
-// Older definitions have only this version.
+// Older CRDs have only this version.
 kind!(ReferenceGrant, "v1beta1" / "referencegrants", NamespaceResourceScope);
 
 /// The versions in the experimental channel of older releases, for the kinds whose fields have stayed the same since.

@@ -1,5 +1,5 @@
-//! The stored form of the table: Secrets in `kube-system`, each with the items of some host names as compressed JSON. The routes and
-//! the certificate of a name are in one Secret, so they change together.
+//! The stored form of the table: Secrets in `kube-system`, each with the items of some host names as compressed JSON. The routes
+//! and the certificate of a name are in one Secret, so they change together.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 
 use crate::{
     compatibility::{add_stand_ins, remove_stand_ins},
-    table::{Filter, Host, Item, Listener, Match, Rule, Source, Target, UNAVAILABLE},
+    table::{BackendTarget, Filter, Host, Item, Listener, Match, Rule, Source, UNAVAILABLE},
 };
 
 pub const NAMESPACE: &str = "kube-system";
@@ -22,8 +22,8 @@ pub const SECRET_TYPE: &str = "trireme.io/gateway-table";
 pub const KEY: &str = "v1";
 /// A Secret holds 1 MiB. All together have room for 7,000 certificates with RSA keys.
 pub const SHARD_LIMIT_BYTES: usize = 1000 * 1000;
-/// What one object may add to the table, as JSON. Its rules are repeated for each host and listener, and the leader must not run out of
-/// memory before it finds that they do not fit.
+/// What one object may add to the table, as JSON. Its rules are repeated for each host and listener, and the leader must not run
+/// out of memory before it finds that they do not fit.
 pub const OBJECT_LIMIT_BYTES: usize = 8 * 1024 * 1024;
 const SHARDS: u8 = 32;
 const DECODED_LIMIT_BYTES: usize = 32 * 1024 * 1024;
@@ -118,14 +118,14 @@ fn shrink(host: &mut Host, source: &Source) {
             rule.affinity = None;
             for backend in &mut rule.backends {
                 backend.filters.clear();
-                backend.target = Target::Invalid(UNAVAILABLE);
+                backend.target = BackendTarget::Invalid(UNAVAILABLE);
             }
         }
     }
 }
 
-/// Another namespace keeps its rules if it holds the host, or if the host has no holder. Otherwise the host answers 503, so that its
-/// requests reach no wildcard. Only if even that is too large, the host is left out.
+/// Another namespace keeps its rules if it holds the host, or if the host has no holder. Otherwise the host answers 503, so that
+/// its requests reach no wildcard. Only if even that is too large, the host is left out.
 fn give_up(host: &mut Host, source: &Source) {
     let closed_host = [Rule::refusing(source.clone(), Match::default(), UNAVAILABLE)];
     let was_closed = host.rules == closed_host;

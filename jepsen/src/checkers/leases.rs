@@ -8,7 +8,7 @@ use crate::{
     fault::{CLOCK_RATES, Fault},
     history::{
         FaultPeriod, OperationOutcome, Record,
-        leases::{Action, Answer, Operation},
+        leases::{Action, LeaseResponse, Operation},
     },
     workloads::leases::{LEASE_SECONDS, MAX_EXPIRY_DELAY},
 };
@@ -38,8 +38,8 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
     keys.into_iter().filter_map(|(key, operations)| check_lease(key, &operations, fastest_rate, &transfers)).collect()
 }
 
-/// When a lease that was last renewed at `renewed_us` must have ended. Each new leader gives it its full time again, as in etcd. So
-/// it lives for as long as the leadership keeps moving.
+/// When a lease that was last renewed at `renewed_us` must have ended. Each new leader gives it its full time again, as in etcd.
+/// So it lives for as long as the leadership keeps moving.
 fn latest_end(renewed_us: u64, transfers: &[&FaultPeriod]) -> u64 {
     let longest_life = micros(Duration::from_secs(LEASE_SECONDS) + MAX_EXPIRY_DELAY);
     let mut end = renewed_us + longest_life;
@@ -70,7 +70,7 @@ fn check_lease(key: &str, operations: &[&Operation], fastest_clock_rate: f64, tr
                 lives_until = began_us + shortest_ttl;
                 ends_by = Some(latest_end(*ended_us, transfers));
             }
-            (Action::KeepAlive, OperationOutcome::Done(Answer::There)) => {
+            (Action::KeepAlive, OperationOutcome::Done(LeaseResponse::There)) => {
                 lives_until = lives_until.max(began_us + shortest_ttl);
                 ends_by = Some(latest_end(*ended_us, transfers));
             }
@@ -84,10 +84,12 @@ fn check_lease(key: &str, operations: &[&Operation], fastest_clock_rate: f64, tr
             }
             // The request may have been applied, or may be applied later.
             (Action::KeepAlive, OperationOutcome::Unknown(_)) => ends_by = Some(latest_end(*ended_us, transfers)),
-            (Action::KeepAlive | Action::Read, OperationOutcome::Done(Answer::Gone)) if is_put && *ended_us < lives_until => {
+            (Action::KeepAlive | Action::Read, OperationOutcome::Done(LeaseResponse::Gone))
+                if is_put && *ended_us < lives_until =>
+            {
                 return found(format!("it was gone {} ms before its lease could end", (lives_until - ended_us) / 1000));
             }
-            (Action::Read, OperationOutcome::Done(Answer::There)) if ends_by.is_some_and(|by| *began_us > by) => {
+            (Action::Read, OperationOutcome::Done(LeaseResponse::There)) if ends_by.is_some_and(|by| *began_us > by) => {
                 return found("it is there long after its lease had to end".into());
             }
             (Action::Revoke, OperationOutcome::Done(_)) => {
@@ -108,7 +110,7 @@ mod tests {
 
     const SECOND: u64 = 1_000_000;
 
-    fn record(second: u64, action: Action, outcome: OperationOutcome<Answer>) -> Record {
+    fn record(second: u64, action: Action, outcome: OperationOutcome<LeaseResponse>) -> Record {
         let client = "client".to_owned();
         let member = "master-1".to_owned();
         let began_us = second * SECOND;
@@ -116,8 +118,8 @@ mod tests {
         Record::Lease(Operation { client, member, began_us, ended_us: began_us + 5, call, outcome })
     }
 
-    fn operation(second: u64, action: Action, answer: Answer) -> Record {
-        record(second, action, OperationOutcome::Done(answer))
+    fn operation(second: u64, action: Action, response: LeaseResponse) -> Record {
+        record(second, action, OperationOutcome::Done(response))
     }
 
     #[test]
@@ -125,7 +127,11 @@ mod tests {
         let refusal = OperationOutcome::Refused("ResourceExhausted: etcdserver: mvcc: database space exceeded".into());
         let history = |full_at, gone_at| {
             let full = record(full_at, Action::KeepAlive, refusal.clone());
-            findings(&[operation(0, Action::Put, Answer::Done), full, operation(gone_at, Action::Read, Answer::Gone)])
+            findings(&[
+                operation(0, Action::Put, LeaseResponse::Done),
+                full,
+                operation(gone_at, Action::Read, LeaseResponse::Gone),
+            ])
         };
         assert_eq!((history(2, 4).len(), history(2, 6).len()), (1, 0));
         assert_eq!(history(4, 5).len(), 0, "it may have ended before the disk was full");
@@ -136,7 +142,8 @@ mod tests {
         let is_late = |last_action, moves_from: u64, there_at| {
             let (began_us, ended_us) = (moves_from * SECOND, 40 * SECOND);
             let period = FaultPeriod { fault: Fault::MoveLeader, victims: Vec::new(), began_us, ended_us, failure: None };
-            let (last, read) = (operation(0, last_action, Answer::Done), operation(there_at, Action::Read, Answer::There));
+            let (last, read) =
+                (operation(0, last_action, LeaseResponse::Done), operation(there_at, Action::Read, LeaseResponse::There));
             !findings(&[Record::Fault(period), last, read]).is_empty()
         };
         assert!(!is_late(Action::Put, 2, 43));
@@ -148,11 +155,11 @@ mod tests {
     #[test]
     fn a_lease_lives_and_ends_in_time() {
         use Action::*;
-        use Answer::*;
-        let history = |rest: &[(u64, Action, Answer)]| {
+        use LeaseResponse::*;
+        let history = |rest: &[(u64, Action, LeaseResponse)]| {
             let begin = [(0, Put, Done), (1, KeepAlive, There)];
             let records: Vec<Record> =
-                begin.iter().chain(rest).map(|(at, action, answer)| operation(*at, *action, *answer)).collect();
+                begin.iter().chain(rest).map(|(at, action, response)| operation(*at, *action, *response)).collect();
             findings(&records).pop().map(|finding| finding.what)
         };
         assert_eq!(history(&[(2, Read, There), (5, Read, Gone)]), None);

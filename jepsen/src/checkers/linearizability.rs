@@ -14,12 +14,12 @@ pub trait Model {
     type State: Clone + Eq + Hash + Default;
     type Call;
 
-    /// The state after a call; `None` if the call cannot have this answer in this state. Calls without an answer must be possible
-    /// in every state.
+    /// The state after a call; `None` if the call cannot have this response in this state. Calls without a response must be
+    /// possible in every state.
     fn step(state: &Self::State, call: &Self::Call) -> Option<Self::State>;
 }
 
-/// One operation. `call` includes its answer.
+/// One operation. `call` includes its response.
 #[derive(Clone, Debug)]
 pub struct Interval<C> {
     pub began: u64,
@@ -31,7 +31,7 @@ pub struct Interval<C> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CheckResult {
     Linearizable,
-    /// No order explains the answers. The search got no further than this operation.
+    /// No order explains the responses. The search got no further than this operation.
     NotLinearizable {
         stuck_at: usize,
     },
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_without_an_answer_may_take_effect_late_or_never() {
+    fn a_write_without_an_response_may_take_effect_late_or_never() {
         let write = interval(0, None, Call::Write(1));
         for reads in [[0, 0], [0, 1], [1, 1]] {
             let history = [write.clone(), interval(5, 6, Call::Read(reads[0])), interval(7, 8, Call::Read(reads[1]))];

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::finding::Finding;
 use crate::history::{
     OperationOutcome, Record,
-    locks::{Answer, Call, Operation},
+    locks::{Call, LockResponse, Operation},
 };
 
 const CHECKER: &str = "locks";
@@ -25,14 +25,14 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
     for record in records {
         let Record::Lock(operation) = record else { continue };
         match (&operation.call, &operation.outcome) {
-            (Call::Acquire { lock, .. }, OperationOutcome::Done(Answer::Acquired { key, revision, had_key })) => {
+            (Call::Acquire { lock, .. }, OperationOutcome::Done(LockResponse::Acquired { key, revision, had_key })) => {
                 if *had_key == Some(false) {
                     let what = format!("{} got {lock} at revision {revision}, but its key {key} was gone", operation.client);
                     findings.push(Finding::at(CHECKER, what, operation.ended_us, vec![record.clone()]));
                 }
                 locks.entry(lock).or_default().push(Holder { acquired: operation, key, revision: *revision, last_write: None });
             }
-            (Call::Write { lock, key }, OperationOutcome::Done(Answer::Written { revision })) => {
+            (Call::Write { lock, key }, OperationOutcome::Done(LockResponse::Written { revision })) => {
                 let holder =
                     locks.get_mut(lock.as_str()).and_then(|holders| holders.iter_mut().rfind(|holder| holder.key == key));
                 if let Some(holder) = holder {
@@ -66,19 +66,19 @@ fn overlaps(lock: &str, mut holders: Vec<Holder<'_>>) -> Vec<Finding> {
 mod tests {
     use super::*;
 
-    fn operation(client: &str, call: Call, answer: Answer) -> Record {
+    fn operation(client: &str, call: Call, response: LockResponse) -> Record {
         let client = client.to_owned();
         let member = "master-1".to_owned();
-        Record::Lock(Operation { client, member, began_us: 0, ended_us: 5, call, outcome: OperationOutcome::Done(answer) })
+        Record::Lock(Operation { client, member, began_us: 0, ended_us: 5, call, outcome: OperationOutcome::Done(response) })
     }
 
     fn acquire(client: &str, revision: i64, had_key: bool) -> Record {
-        let answer = Answer::Acquired { key: format!("l/{client}"), revision, had_key: Some(had_key) };
-        operation(client, Call::Acquire { lock: "l".into(), lease: 1 }, answer)
+        let response = LockResponse::Acquired { key: format!("l/{client}"), revision, had_key: Some(had_key) };
+        operation(client, Call::Acquire { lock: "l".into(), lease: 1 }, response)
     }
 
     fn write(client: &str, revision: i64) -> Record {
-        operation(client, Call::Write { lock: "l".into(), key: format!("l/{client}") }, Answer::Written { revision })
+        operation(client, Call::Write { lock: "l".into(), key: format!("l/{client}") }, LockResponse::Written { revision })
     }
 
     #[test]

@@ -26,12 +26,12 @@ type Checker = fn(&[Record]) -> Vec<Finding>;
 
 /// Runs all checkers on the records of one round.
 pub fn findings(records: &[Record]) -> Vec<Finding> {
-    let by_answers: [Checker; 6] =
+    let by_responses: [Checker; 6] =
         [registers::findings, sets::findings, locks::findings, leases::findings, state::findings, availability::findings];
     // These need all changes of the store. They are recorded at the end of a round, before the members are compared.
     let by_changes: [Checker; 6] =
         [watches::findings, objects::findings, object_watches::findings, pods::findings, zones::findings, volumes::findings];
     let is_complete = records.iter().any(|record| matches!(record, Record::State { .. }));
-    let checkers = by_answers.iter().chain(by_changes.iter().filter(|_| is_complete));
+    let checkers = by_responses.iter().chain(by_changes.iter().filter(|_| is_complete));
     checkers.flat_map(|check| check(records)).collect()
 }

@@ -1,5 +1,5 @@
-//! Checks operations on ConfigMaps: no increment is lost, no read is stale, a name has one creator, one call creates one object, and
-//! no object is deleted before its finalizers are removed.
+//! Checks operations on ConfigMaps: no increment is lost, no read is stale, a name has one creator, one call creates one object,
+//! and no object is deleted before its finalizers are removed.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use super::{
 use crate::{
     history::{
         OperationOutcome, Record,
-        objects::{Action, Answer, Operation},
+        objects::{Action, ObjectResponse, Operation},
     },
     workloads::objects::{COUNTER_PREFIX, GENERATED_PREFIX, VALUE},
 };
@@ -37,25 +37,25 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
     contradicted.chain(lost).chain(created_twice(&changes)).chain(stale_reads(&operations)).collect()
 }
 
-/// The revision of the counter in an answer, which is 0 if it did not exist yet.
+/// The revision of the counter in a response, which is 0 if it did not exist yet.
 fn counter_revision(operation: &Operation) -> Option<u64> {
     match operation.outcome {
         _ if !operation.call.name.starts_with(COUNTER_PREFIX) => None,
-        OperationOutcome::Done(Answer::Stored(revision)) => Some(revision),
-        OperationOutcome::Done(Answer::Gone) => Some(0),
+        OperationOutcome::Done(ObjectResponse::Stored(revision)) => Some(revision),
+        OperationOutcome::Done(ObjectResponse::Gone) => Some(0),
         _ => None,
     }
 }
 
 /// Finds reads of a counter that return an older revision than any client had been given before they began.
 fn stale_reads(operations: &[&Operation]) -> Vec<Finding> {
-    let mut answers: Vec<(&Operation, u64)> =
+    let mut responses: Vec<(&Operation, u64)> =
         operations.iter().filter_map(|operation| Some((*operation, counter_revision(operation)?))).collect();
-    answers.sort_by_key(|(operation, _)| operation.ended_us);
-    // For each counter, the answers that had a newer revision than all earlier ones.
+    responses.sort_by_key(|(operation, _)| operation.ended_us);
+    // For each counter, the responses that had a newer revision than all earlier ones.
     let mut advances: BTreeMap<&str, Vec<(&Operation, u64)>> = BTreeMap::new();
     let mut findings = Vec::new();
-    for (operation, revision) in answers {
+    for (operation, revision) in responses {
         let advances = advances.entry(&operation.call.name).or_default();
         let before = &advances[..advances.partition_point(|(earlier, _)| earlier.ended_us < operation.began_us)];
         if let Some(&(earlier, newest)) = before.last()
@@ -77,16 +77,16 @@ fn value(object: Option<&Value>) -> Option<&str> {
     object?["data"][VALUE].as_str()
 }
 
-/// Finds an answer that contradicts the changes of the store.
+/// Finds a response that contradicts the changes of the store.
 fn contradiction(operation: &Operation, by_revision: &BTreeMap<u64, &Change<'_>>) -> Option<Finding> {
-    let OperationOutcome::Done(answer) = &operation.outcome else { return None };
+    let OperationOutcome::Done(response) = &operation.outcome else { return None };
     let call = &operation.call;
     let evidence = || vec![Record::Object(operation.clone())];
-    if (&call.action, answer) == (&Action::Read, &Answer::Gone) {
+    if (&call.action, response) == (&Action::Read, &ObjectResponse::Gone) {
         let what = format!("{} was deleted before its finalizer was removed", call.name);
         return Some(Finding::at(CHECKER, what, operation.ended_us, evidence()));
     }
-    let Answer::Stored(revision) = answer else { return None };
+    let ObjectResponse::Stored(revision) = response else { return None };
     let (expected, creates) = match &call.action {
         Action::CountTo(number) => (number.to_string(), *number == 1),
         Action::Claim(owner) | Action::Generate(owner) => (owner.clone(), true),
@@ -138,11 +138,11 @@ mod tests {
         history::objects::Call,
     };
 
-    fn operation(name: &str, action: Action, answer: Answer) -> Record {
+    fn operation(name: &str, action: Action, response: ObjectResponse) -> Record {
         let client = "client".to_owned();
         let member = "master-1".to_owned();
         let call = Call { name: name.into(), action };
-        let outcome = OperationOutcome::Done(answer);
+        let outcome = OperationOutcome::Done(response);
         Record::Object(Operation { client, member, began_us: 0, ended_us: 5, call, outcome })
     }
 
@@ -152,16 +152,19 @@ mod tests {
 
     #[test]
     fn a_read_is_stale_only_if_it_began_after_a_newer_answer() {
-        let timed = |began_us, action, answer| {
-            let Record::Object(untimed) = operation("counter-0", action, answer) else { unreachable!() };
+        let timed = |began_us, action, response| {
+            let Record::Object(untimed) = operation("counter-0", action, response) else { unreachable!() };
             Operation { began_us, ended_us: began_us + 5, ..untimed }
         };
-        let written = timed(10, Action::CountTo(2), Answer::Stored(6));
-        let seen = timed(10, Action::GetCounter, Answer::Stored(6));
-        for (began_us, answer, expected) in
-            [(15, Answer::Stored(5), 0), (16, Answer::Stored(5), 1), (16, Answer::Gone, 1), (16, Answer::Stored(6), 0)]
-        {
-            let read = timed(began_us, Action::ListCounter, answer);
+        let written = timed(10, Action::CountTo(2), ObjectResponse::Stored(6));
+        let seen = timed(10, Action::GetCounter, ObjectResponse::Stored(6));
+        for (began_us, response, expected) in [
+            (15, ObjectResponse::Stored(5), 0),
+            (16, ObjectResponse::Stored(5), 1),
+            (16, ObjectResponse::Gone, 1),
+            (16, ObjectResponse::Stored(6), 0),
+        ] {
+            let read = timed(began_us, Action::ListCounter, response);
             for earlier in [&written, &seen] {
                 assert_eq!(stale_reads(&[&read, earlier]).len(), expected, "{read:?} after {earlier:?}");
             }
@@ -175,17 +178,17 @@ mod tests {
             stored("counter-0", 5, Some(config_map("1")), None),
             stored("counter-0", 6, Some(config_map("2")), Some(config_map("1"))),
             stored("claimed-0", 7, Some(config_map("a")), None),
-            operation("counter-0", Action::CountTo(1), Answer::Stored(5)),
-            operation("counter-0", Action::CountTo(2), Answer::Stored(6)),
-            operation("claimed-0", Action::Claim("a".into()), Answer::Stored(7)),
+            operation("counter-0", Action::CountTo(1), ObjectResponse::Stored(5)),
+            operation("counter-0", Action::CountTo(2), ObjectResponse::Stored(6)),
+            operation("claimed-0", Action::Claim("a".into()), ObjectResponse::Stored(7)),
         ];
         assert_eq!(findings(&good), []);
         for (damage, expected) in [
-            (operation("counter-0", Action::CountTo(2), Answer::Stored(5)), "was acknowledged"),
-            (operation("claimed-0", Action::Claim("b".into()), Answer::Stored(7)), "was acknowledged"),
-            (operation("claimed-0", Action::Claim("a".into()), Answer::Stored(8)), "contains None"),
+            (operation("counter-0", Action::CountTo(2), ObjectResponse::Stored(5)), "was acknowledged"),
+            (operation("claimed-0", Action::Claim("b".into()), ObjectResponse::Stored(7)), "was acknowledged"),
+            (operation("claimed-0", Action::Claim("a".into()), ObjectResponse::Stored(8)), "contains None"),
             (stored("counter-0", 8, Some(config_map("2")), Some(config_map("2"))), "an increment was lost"),
-            (operation("held-1", Action::Read, Answer::Gone), "held-1 was deleted before its finalizer was removed"),
+            (operation("held-1", Action::Read, ObjectResponse::Gone), "held-1 was deleted before its finalizer was removed"),
         ] {
             let found = findings(&[good.clone(), vec![damage]].concat());
             assert!(found.len() == 1 && found[0].what.contains(expected), "{expected}: {found:?}");

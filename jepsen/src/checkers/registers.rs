@@ -11,7 +11,7 @@ use super::{
 };
 use crate::history::{
     OperationOutcome, Record,
-    registers::{Action, Answer, Operation},
+    registers::{Action, Operation, RegisterResponse},
 };
 
 /// The time limit for one register. If its check takes longer, it is reported.
@@ -19,23 +19,25 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 
 struct Register;
 
-/// A call and its answer, if there was one.
-type Call = (Action, Option<Answer>);
+/// A call and its response, if there was one.
+type Call = (Action, Option<RegisterResponse>);
 
 impl Model for Register {
     type State = Option<u64>;
     type Call = Call;
 
-    fn step(state: &Option<u64>, (action, answer): &Call) -> Option<Option<u64>> {
-        match (action, answer) {
-            (Action::Read, Some(Answer::Holds(value))) => (value == state).then_some(*state),
-            (Action::Write(value), Some(Answer::Written) | None) => Some(Some(*value)),
-            (Action::CompareAndSet { expected, new }, Some(Answer::Written)) => (*state == Some(*expected)).then_some(Some(*new)),
-            (Action::CompareAndSet { expected, .. }, Some(Answer::Holds(value))) => {
+    fn step(state: &Option<u64>, (action, response): &Call) -> Option<Option<u64>> {
+        match (action, response) {
+            (Action::Read, Some(RegisterResponse::Holds(value))) => (value == state).then_some(*state),
+            (Action::Write(value), Some(RegisterResponse::Written) | None) => Some(Some(*value)),
+            (Action::CompareAndSet { expected, new }, Some(RegisterResponse::Written)) => {
+                (*state == Some(*expected)).then_some(Some(*new))
+            }
+            (Action::CompareAndSet { expected, .. }, Some(RegisterResponse::Holds(value))) => {
                 (value == state && *value != Some(*expected)).then_some(*state)
             }
             (Action::CompareAndSet { expected, new }, None) => Some(if *state == Some(*expected) { Some(*new) } else { *state }),
-            // Reads without an answer are left out before, and no other combinations exist.
+            // Reads without a response are left out before, and no other combinations exist.
             _ => None,
         }
     }
@@ -57,14 +59,14 @@ fn check_register(key: &str, operations: &[&Operation]) -> Option<Finding> {
     let intervals: Vec<Interval<Call>> = relevant
         .iter()
         .map(|operation| {
-            let answer = match operation.outcome {
-                OperationOutcome::Done(answer) => Some(answer),
+            let response = match operation.outcome {
+                OperationOutcome::Done(response) => Some(response),
                 OperationOutcome::Refused(_) | OperationOutcome::Unknown(_) => None,
             };
             Interval {
                 began: operation.began_us,
-                ended: answer.is_some().then_some(operation.ended_us),
-                call: (operation.call.action, answer),
+                ended: response.is_some().then_some(operation.ended_us),
+                call: (operation.call.action, response),
             }
         })
         .collect();
@@ -86,14 +88,14 @@ fn check_register(key: &str, operations: &[&Operation]) -> Option<Finding> {
 /// The value that the operation has found in the register.
 fn seen_by(operation: &Operation) -> Option<u64> {
     match (&operation.outcome, operation.call.action) {
-        (OperationOutcome::Done(Answer::Holds(value)), _) => *value,
-        (OperationOutcome::Done(Answer::Written), Action::CompareAndSet { expected, .. }) => Some(expected),
+        (OperationOutcome::Done(RegisterResponse::Holds(value)), _) => *value,
+        (OperationOutcome::Done(RegisterResponse::Written), Action::CompareAndSet { expected, .. }) => Some(expected),
         _ => None,
     }
 }
 
-/// Whether the operation can explain any answer. A write with an unknown result cannot if nobody read its value, because no value
-/// is written twice.
+/// Whether the operation can explain any response. A write with an unknown result cannot if nobody read its value, because no
+/// value is written twice.
 fn is_relevant(operation: &Operation, seen: &BTreeSet<u64>) -> bool {
     match &operation.outcome {
         OperationOutcome::Done(_) => true,
@@ -110,27 +112,27 @@ mod tests {
     use super::*;
     use crate::history::registers::Call;
 
-    fn operation(began_us: u64, action: Action, outcome: OperationOutcome<Answer>) -> Record {
+    fn operation(began_us: u64, action: Action, outcome: OperationOutcome<RegisterResponse>) -> Record {
         let call = Call { key: "r/1".into(), action };
         let client = format!("client-{began_us}");
         let member = "master-1".to_owned();
         Record::Register(Operation { client, member, began_us, ended_us: began_us + 5, call, outcome })
     }
 
-    fn holds(value: u64) -> OperationOutcome<Answer> {
-        OperationOutcome::Done(Answer::Holds(Some(value)))
+    fn holds(value: u64) -> OperationOutcome<RegisterResponse> {
+        OperationOutcome::Done(RegisterResponse::Holds(Some(value)))
     }
 
     #[test]
-    fn compare_and_set_is_checked_by_its_answer() {
-        let written = OperationOutcome::Done(Answer::Written);
+    fn compare_and_set_is_checked_by_its_response() {
+        let written = OperationOutcome::Done(RegisterResponse::Written);
         let set = |expected, new| Action::CompareAndSet { expected, new };
         let mut records = vec![
-            operation(0, Action::Read, OperationOutcome::Done(Answer::Holds(None))),
+            operation(0, Action::Read, OperationOutcome::Done(RegisterResponse::Holds(None))),
             operation(10, Action::Write(1), written.clone()),
             operation(20, set(1, 2), written.clone()),
             operation(30, set(1, 3), holds(2)),
-            operation(40, set(2, 4), OperationOutcome::Unknown("no answer in time".into())),
+            operation(40, set(2, 4), OperationOutcome::Unknown("no response in time".into())),
             operation(50, Action::Write(5), OperationOutcome::Refused("no leader".into())),
             operation(60, Action::Read, holds(4)),
         ];

@@ -97,7 +97,7 @@ mod tests {
     fn history(last: Record) -> Vec<Finding> {
         findings(&[
             add(0, 1, OperationOutcome::Done(Elements::default())),
-            add(10, 2, OperationOutcome::Unknown("no answer in time".into())),
+            add(10, 2, OperationOutcome::Unknown("no response in time".into())),
             add(20, 3, OperationOutcome::Refused("no leader".into())),
             read(30, &[1, 2], &[]),
             last,

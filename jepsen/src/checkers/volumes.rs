@@ -18,7 +18,7 @@ struct Past {
     bound: BTreeMap<String, String>,
     /// Each volume, with a node that may write it.
     writers: BTreeSet<(String, String)>,
-    /// For each node, the number of its last change, and whether it is off. A record whose answer was lost can come late.
+    /// For each node, the number of its last change, and whether it is off. A record whose response was lost can come late.
     power: BTreeMap<String, (u64, bool)>,
 }
 

@@ -44,7 +44,7 @@ pub fn member(shape: &Shape, layout: &Layout, members: &[Member], member: &Membe
         let master = MasterCommandLine {
             name: member.name.clone(),
             zone: member.zone.clone(),
-            data_dir: member.folder.clone(),
+            data_dir: member.dir.clone(),
             pki_dir: layout.pki().join(&member.name),
             authority_dir: None,
             cluster_id: CLUSTER_ID.to_owned(),
@@ -72,7 +72,7 @@ pub fn member(shape: &Shape, layout: &Layout, members: &[Member], member: &Membe
     }
     flags([
         ("--name", member.name.clone()),
-        ("--data-dir", member.folder.display().to_string()),
+        ("--data-dir", member.dir.display().to_string()),
         ("--listen-client-urls", format!("http://{client}")),
         ("--advertise-client-urls", format!("http://{client}")),
         ("--listen-peer-urls", format!("http://{peer}")),

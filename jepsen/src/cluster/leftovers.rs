@@ -7,19 +7,19 @@ use trireme_localcluster::harness::run;
 
 use super::network;
 
-/// The folder of a cluster has this prefix, followed by the id of the process that owns it.
-pub const FOLDER_PREFIX: &str = "trireme-jepsen-";
+/// The directory of a cluster has this prefix, followed by the id of the process that owns it.
+pub const DIR_PREFIX: &str = "trireme-jepsen-";
 
 fn is_alive(pid: u32) -> bool {
     Path::new("/proc").join(pid.to_string()).exists()
 }
 
-/// The process that owns the cluster in `folder`.
-fn owner(folder: &str) -> Option<u32> {
-    folder.strip_prefix(FOLDER_PREFIX)?.split('-').next()?.parse().ok()
+/// The process that owns the cluster in `dir`.
+fn owner(dir: &str) -> Option<u32> {
+    dir.strip_prefix(DIR_PREFIX)?.split('-').next()?.parse().ok()
 }
 
-/// Removes the mounts, folders and networks of dead runs.
+/// Removes the mounts, directories and networks of dead runs.
 ///
 /// # Errors
 /// When a step fails. The next run tries again.
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_owner_is_part_of_the_folders_name() {
+    fn the_owner_is_part_of_the_directories_name() {
         assert_eq!(owner("trireme-jepsen-17-aBc"), Some(17));
         assert_eq!([owner("trireme-jepsen-x"), owner("trireme-e2e-17"), owner("17")], [None, None, None]);
     }

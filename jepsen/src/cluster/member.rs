@@ -31,10 +31,10 @@ pub struct Member {
     /// A tie-breaker has no API, so only the other members can say how it is doing.
     pub is_tie_breaker: bool,
     pub addresses: Addresses,
-    /// The data folder.
-    pub folder: PathBuf,
+    /// The data directory.
+    pub dir: PathBuf,
     pub process: Process,
-    /// The disk of the data folder, if the member has its own.
+    /// The disk of the data directory, if the member has its own.
     pub disk: Option<Disk>,
     /// `None` on the loopback interface.
     pub machine: Option<Machine>,
@@ -44,7 +44,7 @@ pub struct Member {
 
 /// A copy of what a member has stored.
 pub enum DataCopy {
-    Folder(PathBuf),
+    Directory(PathBuf),
     Simulated(Arc<SimulatedMachine>, DiskImage),
 }
 
@@ -78,8 +78,8 @@ impl Member {
         if let Some(machine) = self.simulated_machine() {
             machine.erase_disk();
         }
-        let entries = fs::read_dir(&self.folder).into_iter().flatten().flatten();
-        // The file system of a disk has the folder `lost+found`.
+        let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
+        // The file system of a disk has the directory `lost+found`.
         for path in entries.filter(|entry| entry.file_name() != "lost+found").map(|entry| entry.path()) {
             let deleted = if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
             deleted.with_context(|| format!("cannot delete {}", path.display()))?;
@@ -96,8 +96,8 @@ impl Member {
             return Ok(DataCopy::Simulated(machine.clone(), machine.copy_disk()));
         }
         let copy = self.process.log().with_extension("earlier-data");
-        copy_engines(&self.folder, &copy).await?;
-        Ok(DataCopy::Folder(copy))
+        copy_engines(&self.dir, &copy).await?;
+        Ok(DataCopy::Directory(copy))
     }
 
     /// Replaces everything that the member has stored. The process must not run.
@@ -107,9 +107,9 @@ impl Member {
     pub async fn restore_data(&self, copy: DataCopy) -> Result<()> {
         match copy {
             DataCopy::Simulated(machine, image) => machine.restore_disk(image),
-            DataCopy::Folder(copy) => {
+            DataCopy::Directory(copy) => {
                 self.delete_data()?;
-                copy_engines(&copy, &self.folder).await?;
+                copy_engines(&copy, &self.dir).await?;
                 fs::remove_dir_all(&copy)?;
             }
         }

@@ -46,14 +46,15 @@ use self::{pki::Pki, site::Site};
 use crate::{
     access::Access,
     client::Client,
-    wait::{PATIENCE, within},
+    wait::{WAIT_TIMEOUT, within},
 };
 
 /// Members and nodes are spread over this many zones. With real processes, each zone has one member.
 pub const ZONES: usize = 3;
 /// How long a member may take to name the leader.
 const LEADER_TIMEOUT: Duration = Duration::from_millis(500);
-/// The library that changes the time that a process sees (package libfaketime), below the folder of the machine's architecture.
+/// The library that changes the time that a process sees (package libfaketime), below the directory of the machine's
+/// architecture.
 const FAKE_TIME_LIBRARY: &str = "faketime/libfaketimeMT.so.1";
 
 /// A node agent.
@@ -65,7 +66,7 @@ pub struct Node {
     pub machine: Option<Machine>,
 }
 
-/// A cluster in a temporary folder, which is deleted with it.
+/// A cluster in a temporary directory, which is deleted with it.
 pub struct Cluster {
     /// The initial members. A tie-breaker comes last.
     pub members: Vec<Member>,
@@ -82,8 +83,8 @@ pub struct Cluster {
 
 /// The path of libfaketime, if it is installed.
 pub fn fake_time_library() -> Option<PathBuf> {
-    let folders = fs::read_dir("/usr/lib").into_iter().flatten().flatten();
-    folders.map(|folder| folder.path().join(FAKE_TIME_LIBRARY)).find(|library| library.exists())
+    let dirs = fs::read_dir("/usr/lib").into_iter().flatten().flatten();
+    dirs.map(|dir| dir.path().join(FAKE_TIME_LIBRARY)).find(|library| library.exists())
 }
 
 impl Cluster {
@@ -94,7 +95,7 @@ impl Cluster {
     pub fn new(shape: &Shape) -> Result<Self> {
         let node_count = shape.pools.len() * ZONES;
         let mut site = Site::new(&shape.placement, shape.members + 1, node_count)?;
-        let layout = Layout::at(site.folder());
+        let layout = Layout::at(site.dir());
         let mut members = Vec::new();
         for number in 1..=shape.members + 1 {
             members.push(prepare_member(shape, &layout, &mut site, number)?);
@@ -119,7 +120,7 @@ impl Cluster {
         let masters = members.iter().filter(|member| !member.is_tie_breaker);
         let endpoints = masters.map(|member| format!("{scheme}://{}", member.addresses.client)).collect();
         let access = match &pki {
-            Some(pki) => Access::of_administrator(endpoints, pki.folder())?,
+            Some(pki) => Access::of_administrator(endpoints, pki.dir())?,
             None => Access::plain(endpoints),
         };
         let clients = (0..access.endpoints.len()).map(|member| Client::new(&access, member)).collect::<Result<_, _>>()?;
@@ -137,7 +138,7 @@ impl Cluster {
             zone: String::new(),
             is_tie_breaker: false,
             addresses: Addresses { api: nowhere, peer: nowhere, client: nowhere },
-            folder: PathBuf::new(),
+            dir: PathBuf::new(),
             process: Process::new(name.to_owned(), PathBuf::new(), Launch::default()),
             disk: None,
             machine: None,
@@ -195,7 +196,7 @@ impl Cluster {
         let leader = self.client(self.probable_leader().await?);
         leader.revision().await?;
         let needed = leader.status().await?.raft_applied_index;
-        within(PATIENCE, "the tie-breaker catches up", || async {
+        within(WAIT_TIMEOUT, "the tie-breaker catches up", || async {
             let applied = leader.members().await?.iter().find_map(|member| member.applied_index);
             ensure!(applied >= Some(needed), "it has applied {applied:?} of {needed} entries");
             Ok(())
@@ -222,7 +223,7 @@ impl Cluster {
     /// # Errors
     /// When that takes too long.
     pub async fn leader(&self) -> Result<usize> {
-        within(PATIENCE, "the running members agree on a leader", || async {
+        within(WAIT_TIMEOUT, "the running members agree on a leader", || async {
             let mut ids = Vec::new();
             let mut leaders = Vec::new();
             for position in self.masters().filter(|position| self.members[*position].process.is_running()) {
@@ -260,8 +261,8 @@ impl Cluster {
         command_line::joining_member(&self.software, id, &others.chain([member]).collect::<Vec<_>>())
     }
 
-    pub fn folder(&self) -> &Path {
-        self.site.folder()
+    pub fn dir(&self) -> &Path {
+        self.site.dir()
     }
 
     /// Prints the end of every log, for the report of a failure.
@@ -286,9 +287,9 @@ fn prepare_member(shape: &Shape, layout: &Layout, site: &mut Site, number: usize
     let name = if is_tie_breaker { "tie-breaker".to_owned() } else { format!("master-{number}") };
     let parent = layout.process(&name);
     fs::create_dir_all(&parent).with_context(|| format!("cannot create {}", parent.display()))?;
-    let folder = parent.join("data");
+    let dir = parent.join("data");
     let (machine, addresses) = site.add_member(&name, number)?;
-    let disk = (shape.disks == Disks::Own).then(|| Disk::new(&folder)).transpose()?;
+    let disk = (shape.disks == Disks::Own).then(|| Disk::new(&dir)).transpose()?;
     let mut environment = shape.environment.clone();
     let clock = (shape.clocks == Clocks::Own).then(|| parent.join("clock"));
     if let Some(clock) = &clock {
@@ -298,7 +299,7 @@ fn prepare_member(shape: &Shape, layout: &Layout, site: &mut Site, number: usize
     let launch =
         Launch { program: shape.software.program().to_owned(), arguments: Vec::new(), environment, machine: machine.clone() };
     let process = Process::new(name.clone(), layout.process_log(&name), launch);
-    Ok(Member { zone: zone(number), is_tie_breaker, addresses, folder, process, disk, machine, clock, name })
+    Ok(Member { zone: zone(number), is_tie_breaker, addresses, dir, process, disk, machine, clock, name })
 }
 
 /// A node agent that has not been started.
@@ -313,13 +314,13 @@ fn prepare_node(
 ) -> Result<Node> {
     let name = format!("node-{number}");
     let zone = zone(number);
-    let folder = layout.process(&name);
-    fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
+    let dir = layout.process(&name);
+    fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let (machine, address) = site.add_node(&name, number)?;
     let certificates = pki.issue_node(&name, address.ip())?;
     let launch = Launch {
         program: shape.software.program().to_owned(),
-        arguments: command_line::node(&name, &zone, pool, folder.join("data"), certificates, address, members)?,
+        arguments: command_line::node(&name, &zone, pool, dir.join("data"), certificates, address, members)?,
         environment: shape.environment.clone(),
         machine: machine.clone(),
     };

@@ -12,22 +12,23 @@ use kube::{
     config::{KubeConfigOptions, Kubeconfig},
 };
 use tower::timeout::TimeoutLayer;
-use trireme_localcluster::{harness::TestAuthority, layout::Layout};
+use trireme_localcluster::{harness::TestCa, layout::Layout};
 
 use super::{command_line::CLUSTER_ID, member::Member};
 use crate::simulated::SimulatedPki;
 
-/// Longer than that of the store, so that clients get its answer about an unknown outcome.
+/// Longer than that of the store, so that clients get its response about an unknown outcome.
 const KUBERNETES_TIMEOUT: Duration = Duration::from_secs(7);
-/// How long a response may take to begin. The timeouts of the connection do not end a request on a connection that other requests use, and an
-/// HTTP/2 client can lose a request when its connection breaks (<https://github.com/seanmonstar/reqwest/issues/1323>).
+/// How long a response may take to begin. The timeouts of the connection do not end a request on a connection that other requests
+/// use, and an HTTP/2 client can lose a request when its connection breaks
+/// (<https://github.com/seanmonstar/reqwest/issues/1323>).
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The CA of a cluster, and the administrator's credentials.
 pub enum Pki {
     /// The binary under test issues the certificates.
     Real {
-        authority: TestAuthority,
+        ca: TestCa,
         kubeconfig: PathBuf,
     },
     Simulated(Box<SimulatedPki>),
@@ -43,26 +44,26 @@ impl Pki {
             }
             return Ok(Self::Simulated(Box::new(pki)));
         }
-        let authority = TestAuthority::new(binary, layout.pki());
+        let ca = TestCa::new(binary, layout.pki());
         for member in members {
-            authority.issue_master(&member.name, CLUSTER_ID, member.addresses.peer.ip())?;
+            ca.issue_master(&member.name, CLUSTER_ID, member.addresses.peer.ip())?;
         }
-        authority.issue_admin(members[0].addresses.api, &layout.kubeconfig())?;
-        Ok(Self::Real { authority, kubeconfig: layout.kubeconfig() })
+        ca.issue_admin(members[0].addresses.api, &layout.kubeconfig())?;
+        Ok(Self::Real { ca, kubeconfig: layout.kubeconfig() })
     }
 
-    /// The folder with the certificates of the CA and the administrator.
-    pub fn folder(&self) -> &Path {
+    /// The directory with the certificates of the CA and the administrator.
+    pub fn dir(&self) -> &Path {
         match self {
-            Self::Real { authority, .. } => authority.folder(),
-            Self::Simulated(pki) => pki.folder(),
+            Self::Real { ca, .. } => ca.dir(),
+            Self::Simulated(pki) => pki.dir(),
         }
     }
 
-    /// Issues the certificate of a node, and returns its folder.
+    /// Issues the certificate of a node, and returns its directory.
     pub fn issue_node(&self, name: &str, address: IpAddr) -> Result<PathBuf> {
         match self {
-            Self::Real { authority, .. } => authority.issue_node(name, address),
+            Self::Real { ca, .. } => ca.issue_node(name, address),
             Self::Simulated(pki) => pki.issue_node(name, address),
         }
     }

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use trireme_localcluster::layout::last_lines;
 
 use super::instance::{Instance, Launch};
-use crate::wait::{PATIENCE, within};
+use crate::wait::{WAIT_TIMEOUT, within};
 
 /// The variable that names a master's fail point. With `-`, the master reads fail points from standard input. See
 /// `trireme/src/fail_points.rs`.
@@ -120,7 +120,7 @@ impl Process {
         }
         // A busy process may reach the point, and die, before it has confirmed.
         let confirmations = ["armed", "reached"].map(|state| format!("fail point {state}: {point}\n"));
-        within(PATIENCE, "a fail point is armed", || async {
+        within(WAIT_TIMEOUT, "a fail point is armed", || async {
             let log = self.current_log();
             if confirmations.iter().any(|line| log.contains(line)) { Ok(()) } else { Err(anyhow!("{}", self.last_lines())) }
         })
@@ -138,7 +138,7 @@ impl Process {
     /// # Errors
     /// When it was not running, or does not end in time.
     pub async fn death(&self) -> Result<Death> {
-        within(PATIENCE, "a process ends", || async {
+        within(WAIT_TIMEOUT, "a process ends", || async {
             if self.has_ended() { Ok(()) } else { Err(anyhow!("{} still runs; its log:\n{}", self.name, self.last_lines())) }
         })
         .await?;

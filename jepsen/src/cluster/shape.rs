@@ -23,7 +23,7 @@ pub enum Placement {
 /// Where the members keep their data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Disks {
-    /// In a folder of this machine.
+    /// In a directory of this machine.
     Shared,
     /// Each on its own small file system, which can be filled. Needs root.
     Own,

@@ -1,4 +1,4 @@
-//! Gives the processes of a cluster their machines, their ports and their folder.
+//! Gives the processes of a cluster their machines, their ports and their directory.
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener},
@@ -21,11 +21,11 @@ const LOOPBACK_PORTS: Range<u16> = 12_000..20_000;
 const MEMBER_PORTS: [u16; 3] = [6443, 2380, 2379];
 const NODE_PORT: u16 = 10250;
 
-/// Dropping it removes the network and the temporary folder.
+/// Dropping it removes the network and the temporary directory.
 pub struct Site {
     machines: Machines,
     /// `None` in the simulator.
-    folder: Option<TempDir>,
+    dir: Option<TempDir>,
 }
 
 enum Machines {
@@ -37,25 +37,25 @@ enum Machines {
 impl Site {
     pub fn new(placement: &Placement, members: usize, nodes: usize) -> Result<Self> {
         if let Placement::Simulated(subnet) = placement {
-            return Ok(Self { machines: Machines::Simulated(subnet.clone()), folder: None });
+            return Ok(Self { machines: Machines::Simulated(subnet.clone()), dir: None });
         }
         if let Err(error) = leftovers::remove() {
             eprintln!(
                 "trireme-jepsen: failed to delete what an earlier run left behind, perhaps because another user started it: {error:#}"
             );
         }
-        let prefix = format!("{}{}-", leftovers::FOLDER_PREFIX, std::process::id());
-        let folder = tempfile::Builder::new().prefix(&prefix).tempdir().context("cannot create a temporary directory")?;
+        let prefix = format!("{}{}-", leftovers::DIR_PREFIX, std::process::id());
+        let dir = tempfile::Builder::new().prefix(&prefix).tempdir().context("cannot create a temporary directory")?;
         let machines = if matches!(placement, Placement::Machines) {
             Machines::Namespaces(Network::new()?)
         } else {
             Machines::Loopback { free_ports: free_ports(members * MEMBER_PORTS.len() + nodes)?.into_iter() }
         };
-        Ok(Self { machines, folder: Some(folder) })
+        Ok(Self { machines, dir: Some(dir) })
     }
 
-    pub fn folder(&self) -> &Path {
-        self.folder.as_ref().map_or(Path::new("cluster"), TempDir::path)
+    pub fn dir(&self) -> &Path {
+        self.dir.as_ref().map_or(Path::new("cluster"), TempDir::path)
     }
 
     pub fn add_member(&mut self, name: &str, number: usize) -> Result<(Option<Machine>, Addresses)> {

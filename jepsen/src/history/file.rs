@@ -124,8 +124,8 @@ mod tests {
 
     #[test]
     fn a_history_is_read_as_it_was_written() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("history.jsonl");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("history.jsonl");
         let history = HistoryWriter::create(&path, run()).unwrap();
         let state = Record::State { member: "master-1".into(), revision: 5, hash: 6 };
         assert_eq!(history.end_round().unwrap(), [Record::Run(run())]);
@@ -140,8 +140,8 @@ mod tests {
 
     #[test]
     fn an_invalid_line_is_reported_with_its_number() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("history.jsonl");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("history.jsonl");
         std::fs::write(&path, format!("{}\nhello\n", serde_json::to_string(&round(1)).unwrap())).unwrap();
         let rounds: Vec<Result<Vec<Record>>> = read(&path).unwrap().take(2).collect();
         let error = format!("{:#}", rounds[1].as_ref().unwrap_err());

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::operation;
 
-pub type Operation = operation::Operation<Call, Answer>;
+pub type Operation = operation::Operation<Call, LeaseResponse>;
 
 /// An operation on a lease with one key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,7 +25,7 @@ pub enum Action {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Answer {
+pub enum LeaseResponse {
     Done,
     /// The key exists, or the lease has been renewed.
     There,

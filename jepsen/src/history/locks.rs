@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::operation;
 
-pub type Operation = operation::Operation<Call, Answer>;
+pub type Operation = operation::Operation<Call, LockResponse>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -22,7 +22,7 @@ pub enum Call {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Answer {
+pub enum LockResponse {
     /// The client was told that it holds the lock.
     Acquired {
         key: String,

@@ -1,5 +1,6 @@
-//! The history of a run: the requests of clients with their answers, the faults, and the changes of the store. It is written as
-//! JSON lines, one [`Record`] each, in the order in which the operations ended. `docs/concepts/reliability.md` describes the format.
+//! The history of a run: the requests of clients with their responses, the faults, and the changes of the store. It is written as
+//! JSON lines, one [`Record`] each, in the order in which the operations ended. `docs/concepts/reliability.md` describes the
+//! format.
 
 mod file;
 pub mod leases;

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::operation;
 
-pub type Operation = operation::Operation<Call, Answer>;
+pub type Operation = operation::Operation<Call, ObjectResponse>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Call {
@@ -41,7 +41,7 @@ impl Action {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Answer {
+pub enum ObjectResponse {
     /// The object exists with this resourceVersion.
     Stored(u64),
     /// Another client was faster.

@@ -19,7 +19,7 @@ pub struct Operation<C, A> {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum OperationOutcome<A> {
-    /// It was applied, with this answer.
+    /// It was applied, with this response.
     Done(A),
     /// It was not applied, and never will be.
     Refused(String),

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::operation;
 
-pub type Operation = operation::Operation<Call, Answer>;
+pub type Operation = operation::Operation<Call, RegisterResponse>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Call {
@@ -26,7 +26,7 @@ pub enum Action {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Answer {
+pub enum RegisterResponse {
     /// The value that a read, or a failed compare-and-set, has found. `None`: the register was never written.
     Holds(Option<u64>),
     Written,

@@ -26,7 +26,7 @@ use crate::{
 /// In every error about a wrong checksum.
 const CORRUPT: &str = "corrupt";
 /// The state ends at a damaged record of its write-ahead log. A member says this if Raft's log cannot restore the rest.
-const STATE_ENDS_EARLY: &str = "the state in the data folder ends before its log starts";
+const STATE_ENDS_EARLY: &str = "the state in the data directory ends before its log starts";
 pub(super) const REACTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// With its key and its frame, such a value takes four sectors.
@@ -65,7 +65,7 @@ pub async fn tear_last_write(mut fault: ActiveFault<'_>) -> Result<()> {
     cluster.leader().await.map(drop)
 }
 
-/// `engine` is the folder of the log or of the state.
+/// `engine` is the directory of the log or of the state.
 pub async fn flip_stored_bit(mut fault: ActiveFault<'_>, engine: &str) -> Result<()> {
     let cluster = fault.context.cluster.clone();
     let position = fault.victim()?;
@@ -139,20 +139,20 @@ async fn catch_up(cluster: &Cluster, position: usize) -> Result<()> {
     .await
 }
 
-/// The files with content and one of these endings in the current data folder of the state.
+/// The files with content and one of these endings in the current data directory of the state.
 fn state_files(member: &Member, endings: &[&str]) -> Result<Vec<PathBuf>> {
-    let root = member.folder.join("state");
+    let root = member.dir.join("state");
     let current = fs::read_to_string(root.join("DATA")).unwrap_or_else(|_| "data-1".to_owned());
     files_with_content(&root.join(current.trim_end()), endings)
 }
 
 /// The segments of the log that have been written to, the oldest first.
 fn segments(member: &Member) -> Result<Vec<PathBuf>> {
-    files_with_content(&member.folder.join("log"), &[".segment"])
+    files_with_content(&member.dir.join("log"), &[".segment"])
 }
 
-fn files_with_content(folder: &Path, endings: &[&str]) -> Result<Vec<PathBuf>> {
-    let entries = fs::read_dir(folder).with_context(|| format!("cannot list {}", folder.display()))?;
+fn files_with_content(dir: &Path, endings: &[&str]) -> Result<Vec<PathBuf>> {
+    let entries = fs::read_dir(dir).with_context(|| format!("cannot list {}", dir.display()))?;
     let mut files: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
     files.retain(|file| endings.iter().any(|ending| file.to_string_lossy().ends_with(ending)) && content_bytes(file) > 0);
     files.sort();
@@ -182,7 +182,7 @@ fn append_torn_write(member: &Member, random: &mut StdRng) -> Result<()> {
     let mut batch = WriteBatch::new();
     // A master would refuse to start with this row.
     batch.put(Keyspace::Log, "torn", vec![b'x'; TORN_VALUE_BYTES]);
-    SegmentEngine::open(member.folder.join("log"))?.write(&batch, Durability::Sync)?;
+    SegmentEngine::open(member.dir.join("log"))?.write(&batch, Durability::Sync)?;
     let newest = segments(member)?.pop().context("the log has no segment")?;
     let (before_end, length) = if random.random_bool(0.5) {
         let missing = random.random_range(1..TORN_SECTORS * SECTOR_BYTES);

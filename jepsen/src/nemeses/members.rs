@@ -28,7 +28,7 @@ async fn ask_members<T, F: Future<Output = Response<T>>>(
     let mut failures = Vec::new();
     for position in order {
         match request(cluster.client(position).clone().with_timeout(REQUEST_TIMEOUT)).await {
-            Ok(answer) => return Ok(answer),
+            Ok(response) => return Ok(response),
             Err(status) => failures.push(format!("{}: {}", cluster.members[position].name, status.message())),
         }
     }
@@ -169,7 +169,7 @@ async fn restore_member(cluster: &Cluster, position: usize) -> Result<()> {
         member.delete_data()?;
         return join(cluster, member, Some(position)).await;
     };
-    // A member exits when it was removed, or when the answer was lost that added it.
+    // A member exits when it was removed, or when the response was lost that added it.
     if member.process.has_ended() {
         member.process.kill().await?;
         member.process.start(FailPoints::None)?;

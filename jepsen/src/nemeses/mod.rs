@@ -25,11 +25,11 @@ use trireme_simulator::Disk;
 pub use self::active_fault::FaultContext;
 use self::{
     active_fault::{ActiveFault, Victims},
-    schedule::Step,
+    schedule::ScheduledFault,
 };
 use crate::{
     cluster::{Cluster, Direction, FailPoints, Software},
-    fault::{Fault, Target},
+    fault::{Fault, FaultTarget},
     history::{FaultPeriod, Record},
     wait::soon,
 };
@@ -40,7 +40,7 @@ const MAX_OVERTIME: Duration = Duration::from_secs(15);
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Runs one step of the schedule and records it.
-pub async fn inject(context: &FaultContext, step: &Step) {
+pub async fn inject(context: &FaultContext, step: &ScheduledFault) {
     if !step.fault.damages_data() {
         let _shared = context.turns.read().await;
         return run_step(context, step, step.duration + MAX_OVERTIME).await;
@@ -53,7 +53,7 @@ pub async fn inject(context: &FaultContext, step: &Step) {
     }
 }
 
-async fn run_step(context: &FaultContext, step: &Step, time_limit: Duration) {
+async fn run_step(context: &FaultContext, step: &ScheduledFault, time_limit: Duration) {
     let mut random = StdRng::seed_from_u64(step.seed);
     let victims = choose_victims(&context.cluster, step.target, &mut random).await;
     let names = victims.members.iter().map(|position| context.cluster.members[*position].name.clone());
@@ -107,24 +107,24 @@ async fn run_step(context: &FaultContext, step: &Step, time_limit: Duration) {
     context.history.write(Record::Fault(FaultPeriod { fault: step.fault, victims: names, began_us, ended_us, failure }));
 }
 
-async fn choose_victims(cluster: &Cluster, target: Target, random: &mut StdRng) -> Victims {
+async fn choose_victims(cluster: &Cluster, target: FaultTarget, random: &mut StdRng) -> Victims {
     let mut members: Vec<usize> = cluster.all().collect();
     members.shuffle(random);
     match target {
-        Target::Leader => {
+        FaultTarget::Leader => {
             // Without a leader, any member will do.
             let leader = cluster.probable_leader().await.unwrap_or(members[0]);
             Victims { members: vec![leader], ..Victims::default() }
         }
-        Target::Minority => Victims { members: members[..1].to_vec(), ..Victims::default() },
-        Target::Majority => Victims { members: members[..members.len() / 2 + 1].to_vec(), ..Victims::default() },
-        Target::Zone => {
+        FaultTarget::Minority => Victims { members: members[..1].to_vec(), ..Victims::default() },
+        FaultTarget::Majority => Victims { members: members[..members.len() / 2 + 1].to_vec(), ..Victims::default() },
+        FaultTarget::Zone => {
             let zone = &cluster.members[members[0]].zone;
             members.retain(|member| cluster.members[*member].zone == *zone);
             Victims { members, nodes: (0..cluster.nodes.len()).filter(|node| cluster.nodes[*node].zone == *zone).collect() }
         }
-        Target::All => Victims { members, ..Victims::default() },
-        Target::Nodes => {
+        FaultTarget::All => Victims { members, ..Victims::default() },
+        FaultTarget::Nodes => {
             let count = random.random_range(1..=cluster.nodes.len().max(1)).min(cluster.nodes.len());
             Victims { nodes: (0..count).collect(), ..Victims::default() }
         }

@@ -131,7 +131,7 @@ pub async fn delay(mut fault: ActiveFault<'_>) -> Result<()> {
         return filter(&fault, "delay", fault.machines_with_other_members()?, Direction::Sent, Effect::Delay(delay)).await;
     }
     let relays = fault.machines_with_other_members()?.into_iter().map(|(machine, others)| {
-        let log = fault.context.cluster.folder().join(format!("{}.relay.log", machine.address()));
+        let log = fault.context.cluster.dir().join(format!("{}.relay.log", machine.address()));
         relay::process(machine, &others, delay, log)
     });
     let relays = relays.collect::<Result<Vec<_>>>()?;

@@ -4,7 +4,7 @@ use std::{ops::Range, time::Duration};
 
 use rand::{RngExt, rngs::StdRng, seq::SliceRandom};
 
-use crate::fault::{Fault, Target};
+use crate::fault::{Fault, FaultTarget};
 
 /// The duration of a fault in seconds, at pace 1.
 const DURATION_SECONDS: Range<f64> = 1.5..7.0;
@@ -20,14 +20,14 @@ const OVERLAP_PROBABILITY: f64 = 0.3;
 
 /// One fault and its time.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Step {
+pub struct ScheduledFault {
     /// In the whole run, from 1 on.
     pub number: usize,
     /// Since the start of the round.
     pub at: Duration,
     pub duration: Duration,
     pub fault: Fault,
-    pub target: Target,
+    pub target: FaultTarget,
     /// The seed for the fault's own random choices.
     pub seed: u64,
 }
@@ -58,9 +58,9 @@ impl Schedule {
     }
 
     /// The faults of the next round. All end within `length`.
-    pub fn round(&mut self, length: Duration) -> Vec<Step> {
+    pub fn round(&mut self, length: Duration) -> Vec<ScheduledFault> {
         let end = length.as_secs_f64();
-        let mut steps: Vec<Step> = Vec::new();
+        let mut steps: Vec<ScheduledFault> = Vec::new();
         let mut at = self.pace * self.random.random_range(PAUSE_SECONDS);
         while let Some(fault) = self.next_fault() {
             let longer = if fault.partitions_zones() || fault == Fault::ZonePowerOff { ZONE_SECONDS } else { 0.0 };
@@ -72,7 +72,7 @@ impl Schedule {
             }
             let targets = fault.targets();
             self.count += 1;
-            steps.push(Step {
+            steps.push(ScheduledFault {
                 number: self.count,
                 at: Duration::from_secs_f64(at),
                 duration: Duration::from_secs_f64(duration),
@@ -102,7 +102,7 @@ mod tests {
 
     use super::*;
 
-    fn rounds(seed: u64) -> Vec<Vec<Step>> {
+    fn rounds(seed: u64) -> Vec<Vec<ScheduledFault>> {
         let mut schedule = Schedule::new(Fault::value_variants().to_vec(), 0.7, StdRng::seed_from_u64(seed));
         (0..4).map(|_| schedule.round(Duration::from_secs(60))).collect()
     }
@@ -116,7 +116,7 @@ mod tests {
     #[test]
     fn every_fault_is_used_and_some_overlap() {
         for seed in 0..20 {
-            let steps: Vec<Step> = rounds(seed).into_iter().flatten().collect();
+            let steps: Vec<ScheduledFault> = rounds(seed).into_iter().flatten().collect();
             let all = Fault::value_variants().len();
             let first: BTreeSet<Fault> = steps.iter().take(all).map(|step| step.fault).collect();
             assert_eq!(first.len(), all, "seed {seed}");

@@ -8,7 +8,7 @@ use crate::{
     checkers::Finding,
     fault::Fault,
     history::{FaultPeriod, Record, Run},
-    nemeses::schedule::Step,
+    nemeses::schedule::ScheduledFault,
 };
 
 /// A kind of fault that fails this often and never succeeds is a finding. It may fail less often because of other faults.
@@ -23,7 +23,7 @@ pub struct Report {
     pub(super) run: Run,
     rounds: u64,
     /// The steps of the schedule in all rounds that have begun.
-    steps: Vec<Step>,
+    steps: Vec<ScheduledFault>,
     pub(super) findings: Vec<Finding>,
     pub(super) faults: Vec<FaultPeriod>,
     pub(super) seconds: BTreeMap<u64, Second>,
@@ -82,11 +82,11 @@ impl Report {
         self.faults.extend(faults.into_iter().cloned());
     }
 
-    pub fn add_steps(&mut self, steps: &[Step]) {
+    pub fn add_steps(&mut self, steps: &[ScheduledFault]) {
         self.steps.extend_from_slice(steps);
     }
 
-    pub fn steps(&self) -> &[Step] {
+    pub fn steps(&self) -> &[ScheduledFault] {
         &self.steps
     }
 
@@ -171,7 +171,7 @@ mod tests {
     use crate::{
         history::{
             FORMAT, OperationOutcome,
-            registers::{Action, Answer, Call, Operation},
+            registers::{Action, Call, Operation, RegisterResponse},
         },
         report::render,
     };
@@ -183,7 +183,7 @@ mod tests {
             let call = Call { key: format!("r/{}", number / 10), action: Action::Write(number) };
             let client = "client".into();
             let member = "master-1".into();
-            let outcome = OperationOutcome::Done(Answer::Written);
+            let outcome = OperationOutcome::Done(RegisterResponse::Written);
             let began_us = number * 10_000;
             Record::Register(Operation { client, member, began_us, ended_us: began_us + 5_000, call, outcome })
         };

@@ -60,15 +60,15 @@ pub async fn read(client: &Client) -> kube::Result<Workloads> {
     Ok(workloads)
 }
 
-/// One reading for each second. It is `None` if no master gave a consistent answer in time.
+/// One reading for each second. It is `None` if no master gave a consistent response in time.
 pub async fn record(masters: &[Client], seconds: u64) -> Vec<Option<Workloads>> {
     let mut end = Instant::now();
     let mut readings = Vec::new();
     for _ in 0..seconds {
         end += SECOND;
         sleep_until(end - READ_TIME).await;
-        let first_answer = select_ok(masters.iter().map(|master| Box::pin(read(master))));
-        readings.push(match timeout_at(end, first_answer).await {
+        let first_response = select_ok(masters.iter().map(|master| Box::pin(read(master))));
+        readings.push(match timeout_at(end, first_response).await {
             Ok(Ok((workloads, _))) => Some(workloads),
             Ok(Err(_)) | Err(_) => None,
         });

@@ -24,7 +24,7 @@ const ROUND_TRIPS: usize = 2;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The first port of a Service, at one of its addresses.
-pub struct Target {
+pub struct ServiceAddress {
     /// Such as `service/web` or `loadbalancer/web`.
     name: String,
     /// The namespace and name of the Service.
@@ -38,7 +38,7 @@ pub struct Target {
 pub type Failures = BTreeMap<String, u32>;
 
 /// The Services of the manifests that have a selector and a cluster IP.
-pub async fn targets(client: &Client, manifests: &[Manifest]) -> Result<Vec<Target>> {
+pub async fn targets(client: &Client, manifests: &[Manifest]) -> Result<Vec<ServiceAddress>> {
     let own: BTreeSet<String> = manifests.iter().map(|manifest| name_of("service", &manifest.object)).collect();
     let mut targets = Vec::new();
     for service in Api::<Service>::all(client.clone()).list(&ListParams::default()).await? {
@@ -51,7 +51,7 @@ pub async fn targets(client: &Client, manifests: &[Manifest]) -> Result<Vec<Targ
         let balanced = service.status.clone().and_then(|status| status.load_balancer?.ingress?.pop()?.ip);
         for (kind, address, is_from_outside) in [("service", spec.cluster_ip, false), ("loadbalancer", balanced, true)] {
             if let Some(address) = address.and_then(|address| address.parse().ok()) {
-                targets.push(Target {
+                targets.push(ServiceAddress {
                     name: name_of(kind, &service),
                     service: format!("{}/{}", service.namespace().unwrap_or_default(), service.name_any()),
                     address: SocketAddr::new(address, port),
@@ -64,7 +64,7 @@ pub async fn targets(client: &Client, manifests: &[Manifest]) -> Result<Vec<Targ
 }
 
 /// Returns the failures of each second.
-pub async fn send(subnet: &Subnet, targets: &[Target], seconds: u64, seed: u64) -> Vec<Failures> {
+pub async fn send(subnet: &Subnet, targets: &[ServiceAddress], seconds: u64, seed: u64) -> Vec<Failures> {
     let mut random = StdRng::seed_from_u64(seed);
     let mut batches = interval(Duration::from_secs(1) / BATCHES_PER_SECOND);
     let mut by_second = Vec::new();
@@ -104,7 +104,7 @@ impl<'a> Moment<'a> {
     }
 
     /// Returns how long the request takes, or `None` if it fails.
-    fn request(&self, target: &Target, random: &mut StdRng) -> Option<Duration> {
+    fn request(&self, target: &ServiceAddress, random: &mut StdRng) -> Option<Duration> {
         let world = &self.subnet.world;
         let entry = if target.is_from_outside {
             self.subnet.reach(target.address.ip())?

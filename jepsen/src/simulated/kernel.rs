@@ -15,7 +15,7 @@ use trireme_containers::runtime::{
 };
 use trireme_network::{
     load_balancer::{Holder, MacAddress},
-    services::{Answer, ServicePlan, TrafficPolicy},
+    services::{PortAction, ServicePlan, TrafficPolicy},
 };
 use trireme_primitives::clock::SystemClock;
 use trireme_simulator::Host;
@@ -80,9 +80,9 @@ impl Kernel {
         for port in plans.get(service).iter().flat_map(|plan| &plan.ports) {
             let Some(found) = port.frontends.iter().find(|one| one.address == frontend) else { continue };
             return match if is_from_outside { found.from_outside } else { found.from_inside } {
-                Answer::Endpoint(TrafficPolicy::Cluster) => port.cluster_endpoints.clone(),
-                Answer::Endpoint(TrafficPolicy::Local) => port.local_endpoints.clone(),
-                Answer::Refuse | Answer::Drop | Answer::ThisNode => Vec::new(),
+                PortAction::Endpoint(TrafficPolicy::Cluster) => port.cluster_endpoints.clone(),
+                PortAction::Endpoint(TrafficPolicy::Local) => port.local_endpoints.clone(),
+                PortAction::Refuse | PortAction::Drop | PortAction::ThisNode => Vec::new(),
             };
         }
         Vec::new()

@@ -30,10 +30,10 @@ impl Engines {
         Self { log: each(&self.log), state: each(&self.state) }
     }
 
-    fn open(&self, folder: &Path, purpose: Purpose) -> Result<Arc<dyn Engine>, EngineError> {
+    fn open(&self, dir: &Path, purpose: Purpose) -> Result<Arc<dyn Engine>, EngineError> {
         // A master looks for files to tell a new disk from one that has lost its data.
-        let marked = fs::create_dir_all(folder).and_then(|()| fs::write(folder.join("in-memory"), ""));
-        marked.map_err(|error| EngineError::io(folder.display().to_string(), &error))?;
+        let marked = fs::create_dir_all(dir).and_then(|()| fs::write(dir.join("in-memory"), ""));
+        marked.map_err(|error| EngineError::io(dir.display().to_string(), &error))?;
         Ok(Arc::new(match purpose {
             Purpose::Log => self.log.clone(),
             Purpose::State => self.state.clone(),
@@ -48,10 +48,7 @@ pub async fn run(mut settings: MasterSettings, engines: Engines, watch_cache: Ha
     let shared = || Handle::current().into();
     let resources = Resources {
         threads: MasterThreads { watch_cache: watch_cache.into(), control_loops: shared(), node_api: shared() },
-        member: MemberResources {
-            threads: shared(),
-            open_engine: Arc::new(move |folder, purpose| engines.open(folder, purpose)),
-        },
+        member: MemberResources { threads: shared(), open_engine: Arc::new(move |dir, purpose| engines.open(dir, purpose)) },
     };
     master::run(settings, resources, CancellationToken::new()).await
 }

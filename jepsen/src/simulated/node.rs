@@ -20,7 +20,7 @@ use trireme_network::{
     Avoided, AvoidedReceiver,
     load_balancer::{HARDWARE_ADDRESS, follow_services_on},
     node_informers,
-    reachability::{self, Answer, Echo, Echoes, ReachabilityConfig},
+    reachability::{self, Echo, EchoReply, Echoes, ReachabilityConfig},
     services::{MIN_PAUSE, Planner, ServicesConfig},
 };
 use trireme_nodeagent::config::Capacity;
@@ -42,7 +42,7 @@ const CAPACITY: Capacity = Capacity { cpu_millis: 8000, memory_bytes: 32 << 30, 
 
 /// Runs until it is dropped, or the agent fails.
 pub async fn run(settings: NodeSettings, subnet: Arc<Subnet>, kernel: Arc<Kernel>, seed: u64) -> Result<()> {
-    let certificate = LiveCertificate::load(&TlsPaths::in_folder(&settings.pki_dir, "node"))?;
+    let certificate = LiveCertificate::load(&TlsPaths::in_dir(&settings.pki_dir, "node"))?;
     let masters = Masters::new(settings.masters.clone());
     let client = client::connect_node(masters.clone(), certificate.client()?, Duration::from_secs(settings.heartbeat_seconds))?;
     let never = CancellationToken::new();
@@ -91,7 +91,7 @@ pub async fn run(settings: NodeSettings, subnet: Arc<Subnet>, kernel: Arc<Kernel
 
 async fn probe(settings: &NodeSettings, host: &Host, informers: &Informers, client: &Client, avoid: watch::Sender<Arc<Avoided>>) {
     let config = ReachabilityConfig { node_name: settings.name.clone(), is_ipv4: true, is_hollow: true };
-    let echoes = SimulatedEchoes { host: host.clone(), answers: Mutex::default() };
+    let echoes = SimulatedEchoes { host: host.clone(), responses: Mutex::default() };
     reachability::run(config, &echoes, informers, client.clone(), Arc::new(SystemClock), avoid).await;
 }
 
@@ -116,20 +116,20 @@ async fn keep_rules(settings: &NodeSettings, kernel: &Kernel, informers: &Inform
 struct SimulatedEchoes {
     host: Host,
     /// Each with its time of arrival.
-    answers: Mutex<Vec<(Duration, Answer)>>,
+    responses: Mutex<Vec<(Duration, EchoReply)>>,
 }
 
 impl Echoes for SimulatedEchoes {
     fn send(&self, to: IpAddr, echo: Echo) {
         let world = self.host.world();
         if let Some(round_trip) = world.round_trip(self.host.address(), to) {
-            let answer = Answer { from: to, round_trip: (echo == Echo::Regular).then_some(round_trip) };
-            self.answers.lock().push((world.elapsed() + round_trip, answer));
+            let response = EchoReply { from: to, round_trip: (echo == Echo::Regular).then_some(round_trip) };
+            self.responses.lock().push((world.elapsed() + round_trip, response));
         }
     }
 
-    fn take_answers(&self) -> Vec<Answer> {
+    fn take_responses(&self) -> Vec<EchoReply> {
         let now = self.host.world().elapsed();
-        self.answers.lock().extract_if(.., |(arrival, _)| *arrival <= now).map(|(_, answer)| answer).collect()
+        self.responses.lock().extract_if(.., |(arrival, _)| *arrival <= now).map(|(_, response)| response).collect()
     }
 }

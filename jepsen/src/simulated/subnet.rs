@@ -20,7 +20,7 @@ pub const RANGE: &str = "10.0.0.0/16";
 pub const LOAD_BALANCER_POOL: &str = "10.0.3.0/24";
 /// The default range of pods has room for 256 nodes.
 pub const MAX_NODES: u8 = 250;
-/// How long a client uses a hardware address that no answer confirms: Linux's reachable time, its delay, and three probes.
+/// How long a client uses a hardware address that no response confirms: Linux's reachable time, its delay, and three probes.
 const ARP_CACHE_TIME: Duration = Duration::from_secs(38);
 
 pub fn master_address(number: u8) -> IpAddr {

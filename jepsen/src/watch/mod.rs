@@ -3,7 +3,7 @@
 //! an event shows correctly the previous value, and whether its key was created or modified.
 //!
 //! A [`recorder`] and [`writer`]s record a [`history::History`]. [`check`] replays all changes into a [`timeline::Timeline`],
-//! verifies it with the answers to the writers, and compares it with what each watcher received. [`coverage`] shows whether the
+//! verifies it with the responses to the writers, and compares it with what each watcher received. [`coverage`] shows whether the
 //! history was rich enough.
 
 pub mod atomic;

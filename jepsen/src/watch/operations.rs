@@ -1,6 +1,6 @@
-//! Checks that the reference agrees with the answers to the writers. An acknowledged transaction happened, at the revision in its
-//! answer and in the order of real time. A refused one did not happen. One with an unknown result happened completely and once,
-//! or not at all. All other changes must be ends of leases.
+//! Checks that the reference agrees with the responses to the writers. An acknowledged transaction happened, at the revision in
+//! its answer and in the order of real time. A refused one did not happen. One with an unknown result happened completely and
+//! once, or not at all. All other changes must be ends of leases.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,17 +9,17 @@ use super::{
     timeline::{BadReference, Timeline},
 };
 
-/// Replays the reference of a history, and compares it with the answers to the writers.
+/// Replays the reference of a history, and compares it with the responses to the writers.
 ///
 /// # Errors
-/// When the reference is inconsistent, or contradicts an answer.
+/// When the reference is inconsistent, or contradicts a response.
 pub fn verified_timeline(history: &History) -> Result<Timeline, BadReference> {
     let timeline = Timeline::replay(&history.reference)?;
     check(&history.operations, &timeline)?;
     Ok(timeline)
 }
 
-/// Compares the writers' answers with the timeline.
+/// Compares the writers' responses with the timeline.
 ///
 /// # Errors
 /// The first contradiction.

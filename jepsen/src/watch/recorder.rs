@@ -124,7 +124,7 @@ struct RunningSession {
     /// `None` until the member has created it.
     session: Option<Session>,
     /// The first messages of a fragmented response.
-    pieces: Vec<Vec<Event>>,
+    chunks: Vec<Vec<Event>>,
 }
 
 struct WatcherGroup {
@@ -141,7 +141,7 @@ struct WatcherGroup {
 /// The two directions of a stream.
 struct Stream {
     requests: Requests,
-    answers: Streaming<WatchResponse>,
+    responses: Streaming<WatchResponse>,
 }
 
 struct Requests(tokio::sync::mpsc::UnboundedSender<WatchRequest>);
@@ -179,8 +179,8 @@ impl WatcherGroup {
             self.create(&requests, watcher);
         }
         let mut client = WatchClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
-        let answers = client.watch(outgoing).await.ok()?.into_inner();
-        Some(Stream { requests, answers })
+        let responses = client.watch(outgoing).await.ok()?.into_inner();
+        Some(Stream { requests, responses })
     }
 
     /// Creates a watcher that continues where it stopped.
@@ -201,7 +201,7 @@ impl WatcherGroup {
             watch_id: self.next_id,
             ..WatchCreateRequest::default()
         };
-        self.running.insert(self.next_id, RunningSession { watcher, session: None, pieces: Vec::new() });
+        self.running.insert(self.next_id, RunningSession { watcher, session: None, chunks: Vec::new() });
         self.next_id += 1;
         requests.send(RequestUnion::CreateRequest(request));
     }
@@ -232,8 +232,8 @@ impl WatcherGroup {
             tokio::select! {
                 _ = ticks.tick(), if self.options.iter().all(|options| options.asks_progress) => stream.requests.send(RequestUnion::ProgressRequest(WatchProgressRequest {})),
                 changed = settled.changed(), if may_settle => may_settle = changed.is_ok(),
-                answer = stream.answers.message() => match answer {
-                    Ok(Some(answer)) => self.handle_response(stream, answer)?,
+                response = stream.responses.message() => match response {
+                    Ok(Some(response)) => self.handle_response(stream, response)?,
                     Ok(None) | Err(_) => return Ok(None),
                 },
             }
@@ -246,10 +246,10 @@ impl WatcherGroup {
         self.running.len() == self.watchers.len() && self.running.values().all(is_complete)
     }
 
-    fn handle_response(&mut self, stream: &Stream, answer: WatchResponse) -> Result<()> {
-        let revision = number(answer.header.as_ref().map_or(0, |header| header.revision))?;
-        if answer.watch_id == -1 {
-            ensure!(!answer.created && !answer.canceled, "a watcher is refused: {answer:?}");
+    fn handle_response(&mut self, stream: &Stream, response: WatchResponse) -> Result<()> {
+        let revision = number(response.header.as_ref().map_or(0, |header| header.revision))?;
+        if response.watch_id == -1 {
+            ensure!(!response.created && !response.canceled, "a watcher is refused: {response:?}");
             // Goes to all watchers on the stream. A session that is not created yet did not exist when this was sent.
             for session in self.running.values_mut().filter_map(|running| running.session.as_mut()) {
                 session.responses.push(Response::Progress(revision));
@@ -257,35 +257,35 @@ impl WatcherGroup {
             return Ok(());
         }
         let member = self.access.endpoints[self.member % self.access.endpoints.len()].clone();
-        let start = self.running.get(&answer.watch_id).map(|running| self.start_revision(running.watcher));
-        let Some(running) = self.running.get_mut(&answer.watch_id) else {
-            bail!("a response for a watcher that was never created, or that has ended: {answer:?}")
+        let start = self.running.get(&response.watch_id).map(|running| self.start_revision(running.watcher));
+        let Some(running) = self.running.get_mut(&response.watch_id) else {
+            bail!("a response for a watcher that was never created, or that has ended: {response:?}")
         };
-        if answer.created {
-            ensure!(running.session.is_none() && answer.events.is_empty(), "created twice, or with events: {answer:?}");
+        if response.created {
+            ensure!(running.session.is_none() && response.events.is_empty(), "created twice, or with events: {response:?}");
             let start = start.unwrap_or(0);
             let end = SessionEnd::Broken;
             running.session = Some(Session { member, start, created_at: revision, responses: Vec::new(), end });
             self.creations.send_modify(|created| *created += 1);
             return Ok(());
         }
-        let session = running.session.as_mut().with_context(|| format!("a response before the creation: {answer:?}"))?;
-        if answer.canceled {
-            ensure!(answer.compact_revision > 0, "canceled for another reason than a compaction: {answer:?}");
-            session.end = SessionEnd::Compacted(number(answer.compact_revision)?);
+        let session = running.session.as_mut().with_context(|| format!("a response before the creation: {response:?}"))?;
+        if response.canceled {
+            ensure!(response.compact_revision > 0, "canceled for another reason than a compaction: {response:?}");
+            session.end = SessionEnd::Compacted(number(response.compact_revision)?);
             let watcher = running.watcher;
-            self.end_session(answer.watch_id);
+            self.end_session(response.watch_id);
             self.create(&stream.requests, watcher);
             return Ok(());
         }
-        if answer.events.is_empty() {
+        if response.events.is_empty() {
             session.responses.push(Response::Progress(revision));
             return Ok(());
         }
-        running.pieces.push(answer.events.into_iter().map(event).collect::<Result<_>>()?);
-        if !answer.fragment {
-            let fragments = running.pieces.len() as u64;
-            let events = running.pieces.drain(..).flatten().collect();
+        running.chunks.push(response.events.into_iter().map(event).collect::<Result<_>>()?);
+        if !response.fragment {
+            let fragments = running.chunks.len() as u64;
+            let events = running.chunks.drain(..).flatten().collect();
             session.responses.push(Response::Events { events, fragments });
         }
         Ok(())

@@ -15,7 +15,7 @@ use super::history::{Change, Keys, Transaction, TransactionOutcome, shortened};
 use crate::access::Access;
 
 /// The timeout of a request. After it, the result is unknown.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause between two transactions, so that the watchers get enough CPU time on a small machine.
 const PAUSE: Duration = Duration::from_millis(15);
 /// The pause after a failure, before the next member is tried.
@@ -164,7 +164,7 @@ impl Writer {
     async fn grant(&mut self) -> i64 {
         let mut client = LeaseClient::new(self.channel().await);
         let request = LeaseGrantRequest { ttl: LEASE_SECONDS, id: 0 };
-        match timeout(ANSWER_TIMEOUT, client.lease_grant(request)).await {
+        match timeout(RESPONSE_TIMEOUT, client.lease_grant(request)).await {
             Ok(Ok(granted)) => granted.into_inner().id,
             _ => {
                 self.switch_member().await;
@@ -176,9 +176,9 @@ impl Writer {
     async fn execute(&mut self, plan: PlannedTransaction) {
         let mut client = KvClient::new(self.channel().await);
         let began = self.now();
-        let answer = timeout(ANSWER_TIMEOUT, client.txn(plan.request)).await;
-        let outcome = match answer {
-            Ok(Ok(answer)) => acknowledged(&answer.into_inner()),
+        let response = timeout(RESPONSE_TIMEOUT, client.txn(plan.request)).await;
+        let outcome = match response {
+            Ok(Ok(response)) => acknowledged(&response.into_inner()),
             Ok(Err(status)) => refused(&status),
             Err(_) => TransactionOutcome::Unknown,
         };
@@ -217,13 +217,13 @@ fn transaction(compare: Vec<Compare>, changes: Vec<Change>) -> PlannedTransactio
     PlannedTransaction { request: TxnRequest { compare, success, failure: Vec::new() }, changes }
 }
 
-fn acknowledged(answer: &TxnResponse) -> TransactionOutcome {
-    let changed = answer.responses.iter().any(|response| match &response.response {
+fn acknowledged(reply: &TxnResponse) -> TransactionOutcome {
+    let changed = reply.responses.iter().any(|response| match &response.response {
         Some(Response::ResponsePut(_)) => true,
         Some(Response::ResponseDeleteRange(deleted)) => deleted.deleted > 0,
         _ => false,
     });
-    let revision = answer.header.as_ref().map_or(0, |header| header.revision);
+    let revision = reply.header.as_ref().map_or(0, |header| header.revision);
     if changed { TransactionOutcome::Done(u64::try_from(revision).unwrap_or(0)) } else { TransactionOutcome::Unchanged }
 }
 

@@ -10,7 +10,7 @@ use trireme_etcd::proto::etcdserverpb::PutRequest;
 use super::{Round, Worker, run_all};
 use crate::history::{
     Record,
-    leases::{Action, Answer, Call},
+    leases::{Action, Call, LeaseResponse},
 };
 
 pub const LEASE_SECONDS: u64 = 3;
@@ -21,8 +21,8 @@ const MAX_USE_TIME: Duration = Duration::from_secs(8);
 /// How late a lease may expire: each new leader starts the time of all leases again.
 pub const MAX_EXPIRY_DELAY: Duration = Duration::from_secs(20);
 
-fn is_there(is_there: bool) -> Answer {
-    if is_there { Answer::There } else { Answer::Gone }
+fn is_there(is_there: bool) -> LeaseResponse {
+    if is_there { LeaseResponse::There } else { LeaseResponse::Gone }
 }
 
 /// Keeps keys alive until the round stops, and then waits until the remaining leases have expired.
@@ -57,13 +57,13 @@ async fn use_lease(worker: &mut Worker, key: String) -> Option<String> {
     let mut lease = 0;
     let put = async {
         lease = client.grant_lease(i64::try_from(LEASE_SECONDS).unwrap_or(i64::MAX)).await?;
-        client.put(PutRequest { key: key.clone().into(), lease, ..PutRequest::default() }).await.map(|_| Answer::Done)
+        client.put(PutRequest { key: key.clone().into(), lease, ..PutRequest::default() }).await.map(|_| LeaseResponse::Done)
     };
     worker.perform(Record::Lease, call(Action::Put), put).await?;
     let end = Instant::now() + MAX_USE_TIME.mul_f64(worker.random.random_range(0.0..1.0));
     while Instant::now() < end && !worker.is_over() {
         let kept = async { client.keep_alive(lease).await.map(is_there) };
-        if worker.perform(Record::Lease, call(Action::KeepAlive), kept).await == Some(Answer::Gone) {
+        if worker.perform(Record::Lease, call(Action::KeepAlive), kept).await == Some(LeaseResponse::Gone) {
             break;
         }
         let found = async { client.has(&key).await.map(is_there) };
@@ -73,7 +73,7 @@ async fn use_lease(worker: &mut Worker, key: String) -> Option<String> {
     if worker.random.random_bool(0.5) {
         return Some(key);
     }
-    let revoked = async { client.revoke_lease(lease).await.map(|()| Answer::Done) };
+    let revoked = async { client.revoke_lease(lease).await.map(|()| LeaseResponse::Done) };
     worker.perform(Record::Lease, call(Action::Revoke), revoked).await?;
     let found = async { client.has(&key).await.map(is_there) };
     worker.perform(Record::Lease, call(Action::Read), found).await;
@@ -87,7 +87,7 @@ async fn wait_for_end(worker: &mut Worker, key: String) {
     while Instant::now() < deadline {
         let found = async { client.has(&key).await.map(is_there) };
         let call = Call { key: key.clone(), action: Action::Read };
-        if worker.perform(Record::Lease, call, found).await == Some(Answer::Gone) {
+        if worker.perform(Record::Lease, call, found).await == Some(LeaseResponse::Gone) {
             return;
         }
         sleep(KEEP_ALIVE_INTERVAL).await;

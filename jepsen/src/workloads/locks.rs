@@ -13,7 +13,7 @@ use crate::{
     client::{Client, Response, revision},
     history::{
         Record,
-        locks::{Answer, Call},
+        locks::{Call, LockResponse},
     },
 };
 
@@ -50,7 +50,7 @@ pub async fn run(round: Round) -> Result<()> {
 async fn hold(worker: &mut Worker, lock: String, lease: i64) {
     let client = worker.client.clone();
     let call = Call::Acquire { lock: lock.clone(), lease };
-    if let Some(Answer::Acquired { key, .. }) = worker.perform(Record::Lock, call, acquire(&client, &lock, lease)).await {
+    if let Some(LockResponse::Acquired { key, .. }) = worker.perform(Record::Lock, call, acquire(&client, &lock, lease)).await {
         for _ in 0..worker.random.random_range(1..=MAX_WRITES) {
             sleep(PAUSE_BEFORE_WRITE).await;
             let call = Call::Write { lock: lock.clone(), key: key.clone() };
@@ -64,14 +64,14 @@ async fn hold(worker: &mut Worker, lock: String, lease: i64) {
     let _ = client.revoke_lease(lease).await;
 }
 
-async fn acquire(client: &Client, lock: &str, lease: i64) -> Response<Answer> {
+async fn acquire(client: &Client, lock: &str, lease: i64) -> Response<LockResponse> {
     let held = client.clone().with_timeout(LOCK_TIMEOUT).lock(lock, lease).await?;
     let revision = revision(held.header)?;
     let had_key = client.had(&held.key, revision).await.ok();
-    Ok(Answer::Acquired { key: String::from_utf8_lossy(&held.key).into_owned(), revision, had_key })
+    Ok(LockResponse::Acquired { key: String::from_utf8_lossy(&held.key).into_owned(), revision, had_key })
 }
 
-async fn write(client: &Client, lock: &str, key: &str) -> Response<Answer> {
+async fn write(client: &Client, lock: &str, key: &str) -> Response<LockResponse> {
     let still_held = Compare {
         key: key.to_owned().into(),
         result: compare::CompareResult::Greater.into(),
@@ -81,6 +81,6 @@ async fn write(client: &Client, lock: &str, key: &str) -> Response<Answer> {
     };
     let put = PutRequest { key: format!("{lock}-guarded").into(), value: key.to_owned().into(), ..PutRequest::default() };
     let success = vec![RequestOp { request: Some(Request::RequestPut(put)) }];
-    let answer = client.transact(TxnRequest { compare: vec![still_held], success, failure: Vec::new() }).await?;
-    if answer.succeeded { Ok(Answer::Written { revision: revision(answer.header)? }) } else { Ok(Answer::Lost) }
+    let response = client.transact(TxnRequest { compare: vec![still_held], success, failure: Vec::new() }).await?;
+    if response.succeeded { Ok(LockResponse::Written { revision: revision(response.header)? }) } else { Ok(LockResponse::Lost) }
 }

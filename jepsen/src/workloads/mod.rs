@@ -33,7 +33,7 @@ use crate::{
 };
 
 /// The timeout of a request. After it, the result is unknown.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 const CREATE_TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(200);
 
@@ -117,7 +117,7 @@ impl Round {
             Ok(Worker {
                 position,
                 member: self.members[position].clone(),
-                client: Client::new(&self.access, position)?.with_timeout(ANSWER_TIMEOUT),
+                client: Client::new(&self.access, position)?.with_timeout(RESPONSE_TIMEOUT),
                 random: self.random(&name),
                 history: self.history.clone(),
                 pause: self.pause,
@@ -144,7 +144,7 @@ impl Round {
         let object: &K = &serde_json::from_value(object.clone())?;
         within(CREATE_TIMEOUT, "an object is created", || async move {
             match self.api::<K>(&self.kubernetes[0]).create(&PostParams::default(), object).await {
-                // An earlier attempt created it, but the answer was lost.
+                // An earlier attempt created it, but the response was lost.
                 Err(kube::Error::Api(status)) if status.code == 409 => Ok(()),
                 created => created.map(drop),
             }
@@ -159,7 +159,7 @@ impl Round {
 }
 
 impl Worker {
-    /// Sends a request, records it, and then pauses. Returns the answer, if there was one.
+    /// Sends a request, records it, and then pauses. Returns the response, if there was one.
     pub async fn perform<C, A, E: Into<Failure>>(
         &mut self,
         record: fn(Operation<C, A>) -> Record,
@@ -172,16 +172,16 @@ impl Worker {
         let began_us = self.history.now_us();
         let answered = request.await;
         let ended_us = self.history.now_us();
-        let (outcome, answer) = match answered {
-            Ok(answer) => (OperationOutcome::Done(answer.clone()), Some(answer)),
+        let (outcome, response) = match answered {
+            Ok(response) => (OperationOutcome::Done(response.clone()), Some(response)),
             Err(failure) => (failure.into().outcome(), None),
         };
         let client = self.name.clone();
         let member = self.member.clone();
         self.history.write(record(Operation { client, member, began_us, ended_us, call, outcome }));
-        let pause = if answer.is_some() { self.pause } else { PAUSE_AFTER_FAILURE };
+        let pause = if response.is_some() { self.pause } else { PAUSE_AFTER_FAILURE };
         sleep(pause.mul_f64(self.random.random_range(0.5..1.5))).await;
-        answer
+        response
     }
 
     pub fn is_over(&self) -> bool {
@@ -189,7 +189,7 @@ impl Worker {
     }
 }
 
-/// Why a request has no answer.
+/// Why a request has no response.
 #[derive(Clone, Debug)]
 pub struct Failure {
     /// Whether the request was certainly not applied, and never will be.

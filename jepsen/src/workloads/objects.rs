@@ -21,7 +21,7 @@ use tokio::time::{sleep, timeout};
 use super::{Failure, Round, Worker, run_all};
 use crate::history::{
     Record,
-    objects::{Action, Answer, Call},
+    objects::{Action, Call, ObjectResponse},
 };
 
 /// Few, so that clients conflict with each other.
@@ -41,14 +41,14 @@ pub const GENERATED_PREFIX: &str = "generated-";
 pub const VALUE: &str = "value";
 pub const FINALIZER: &str = "jepsen.example/hold";
 
-fn stored(object: &ConfigMap) -> Answer {
-    Answer::Stored(object.resource_version().and_then(|revision| revision.parse().ok()).unwrap_or(0))
+fn stored(object: &ConfigMap) -> ObjectResponse {
+    ObjectResponse::Stored(object.resource_version().and_then(|revision| revision.parse().ok()).unwrap_or(0))
 }
 
-fn answer(result: Result<ConfigMap, kube::Error>) -> Result<Answer, kube::Error> {
+fn to_response(result: Result<ConfigMap, kube::Error>) -> Result<ObjectResponse, kube::Error> {
     match result {
         Ok(object) => Ok(stored(&object)),
-        Err(kube::Error::Api(status)) if status.code == 409 => Ok(Answer::Conflict),
+        Err(kube::Error::Api(status)) if status.code == 409 => Ok(ObjectResponse::Conflict),
         Err(error) => Err(error),
     }
 }
@@ -67,8 +67,8 @@ fn new_counter(name: &str) -> ConfigMap {
     counter
 }
 
-/// client-go repeats any request after a 429 or a 5xx with `Retry-After`, and its caller never sees that answer (`rest/with_retry.go`).
-/// The server sets the header from the field `retryAfterSeconds`.
+/// client-go repeats any request after a 429 or a 5xx with `Retry-After`, and its caller never sees that answer
+/// (`rest/with_retry.go`). The server sets the header from the field `retryAfterSeconds`.
 async fn create_like_client_go(api: &Api<ConfigMap>, object: &ConfigMap) -> Result<ConfigMap, kube::Error> {
     for _ in 0..CLIENT_GO_RETRIES {
         let created = api.create(&PostParams::default(), object).await;
@@ -163,8 +163,8 @@ impl Client {
         &mut self,
         name: &str,
         action: Action,
-        request: impl Future<Output = Result<Answer, kube::Error>>,
-    ) -> Option<Answer> {
+        request: impl Future<Output = Result<ObjectResponse, kube::Error>>,
+    ) -> Option<ObjectResponse> {
         let call = Call { name: name.to_owned(), action };
         self.worker.perform(Record::Object, call, request).await
     }
@@ -182,7 +182,7 @@ impl Client {
         let reading = async {
             let selector = ListParams::default().labels(&format!("{COUNTER_LABEL}={name}"));
             let found = if by_list { api.list(&selector).await?.items.pop() } else { api.get_opt(&name).await? };
-            Ok(found.as_ref().map_or(Answer::Gone, stored))
+            Ok(found.as_ref().map_or(ObjectResponse::Gone, stored))
         };
         let timed_out = Failure { is_refusal: false, reason: format!("no response within {READ_TIMEOUT:?}") };
         let request = async { timeout(READ_TIMEOUT, reading).await.unwrap_or(Err(timed_out)) };
@@ -200,7 +200,7 @@ impl Client {
         let value = found.as_ref().and_then(|found| found.data.as_ref()?.get(VALUE)?.parse::<u64>().ok());
         let next = value.unwrap_or(0) + 1;
         let request = async {
-            answer(match found {
+            to_response(match found {
                 None => api.create(&PostParams::default(), &new_counter(&name)).await,
                 Some(mut found) => {
                     found.data.get_or_insert_default().insert(VALUE.to_owned(), next.to_string());
@@ -216,7 +216,7 @@ impl Client {
         let owner = self.worker.name.clone();
         let api = self.api.clone();
         let object = config_map(&name, &owner, None);
-        let created = async { answer(api.create(&PostParams::default(), &object).await) };
+        let created = async { to_response(api.create(&PostParams::default(), &object).await) };
         self.perform(&name, Action::Claim(owner), created).await;
     }
 
@@ -225,7 +225,7 @@ impl Client {
         let api = self.api.clone();
         let mut object = config_map("", &value, None);
         object.metadata = ObjectMeta { generate_name: Some(GENERATED_PREFIX.to_owned()), ..ObjectMeta::default() };
-        let created = async { answer(create_like_client_go(&api, &object).await) };
+        let created = async { to_response(create_like_client_go(&api, &object).await) };
         self.perform(GENERATED_PREFIX, Action::Generate(value), created).await;
     }
 
@@ -233,16 +233,16 @@ impl Client {
         let name = format!("held-{}-{number}", self.worker.name);
         let api = self.api.clone();
         let object = config_map(&name, "held", Some(vec![FINALIZER.to_owned()]));
-        let created = async { answer(api.create(&PostParams::default(), &object).await) };
-        if !matches!(self.perform(&name, Action::Hold, created).await, Some(Answer::Stored(_))) {
+        let created = async { to_response(api.create(&PostParams::default(), &object).await) };
+        if !matches!(self.perform(&name, Action::Hold, created).await, Some(ObjectResponse::Stored(_))) {
             return self.release(&name).await;
         }
         let deleted = async {
             let deleted = api.delete(&name, &DeleteParams::default()).await?;
-            Ok(deleted.left().map_or(Answer::Gone, |object| stored(&object)))
+            Ok(deleted.left().map_or(ObjectResponse::Gone, |object| stored(&object)))
         };
         self.perform(&name, Action::Delete, deleted).await;
-        let found = async { Ok(api.get_opt(&name).await?.map_or(Answer::Gone, |object| stored(&object))) };
+        let found = async { Ok(api.get_opt(&name).await?.map_or(ObjectResponse::Gone, |object| stored(&object))) };
         self.perform(&name, Action::Read, found).await;
         self.release(&name).await;
     }
@@ -254,8 +254,8 @@ impl Client {
         for _ in 0..MAX_RELEASE_ATTEMPTS {
             let released = async {
                 match api.patch(name, &PatchParams::default(), &release).await {
-                    Err(kube::Error::Api(status)) if status.code == 404 => Ok(Answer::Gone),
-                    released => answer(released),
+                    Err(kube::Error::Api(status)) if status.code == 404 => Ok(ObjectResponse::Gone),
+                    released => to_response(released),
                 }
             };
             if self.perform(name, Action::Release, released).await.is_some() {

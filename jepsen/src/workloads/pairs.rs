@@ -161,9 +161,9 @@ async fn write(run: &str, writer: usize, number: u64, client: &Client, clock: &E
     let keys = PairKeys::of(run, writer, number);
     let pairs = vec![(keys.left, keys.value.clone()), (keys.right, keys.value), (keys.register, number.to_string())];
     let invoked = clock.tick();
-    let answer = client.put_all(pairs).await;
+    let response = client.put_all(pairs).await;
     let completed = clock.tick();
-    let outcome = match answer {
+    let outcome = match response {
         Ok(revision) => WriteResult::Acknowledged(revision),
         Err(status) if is_definite(&status) => WriteResult::Failed,
         Err(_) => WriteResult::Unknown,

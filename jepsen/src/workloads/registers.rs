@@ -23,7 +23,7 @@ use crate::{
     client::{self, Client},
     history::{
         Record,
-        registers::{Action, Answer, Call},
+        registers::{Action, Call, RegisterResponse},
     },
 };
 
@@ -63,18 +63,18 @@ pub async fn run(round: Round) -> Result<()> {
 async fn use_register(worker: &mut Worker, key: String, action: Action) -> Option<u64> {
     let client = worker.client.clone();
     let call = Call { key: key.clone(), action };
-    let answer = worker.perform(Record::Register, call, execute(&client, &key, action)).await?;
-    match (answer, action) {
-        (Answer::Holds(value), _) => value,
-        (Answer::Written, Action::Write(new) | Action::CompareAndSet { new, .. }) => Some(new),
-        (Answer::Written, Action::Read) => None,
+    let response = worker.perform(Record::Register, call, execute(&client, &key, action)).await?;
+    match (response, action) {
+        (RegisterResponse::Holds(value), _) => value,
+        (RegisterResponse::Written, Action::Write(new) | Action::CompareAndSet { new, .. }) => Some(new),
+        (RegisterResponse::Written, Action::Read) => None,
     }
 }
 
-async fn execute(client: &Client, key: &str, action: Action) -> client::Response<Answer> {
+async fn execute(client: &Client, key: &str, action: Action) -> client::Response<RegisterResponse> {
     match action {
         Action::Read => client.get(key).await.and_then(|found| held(found.as_ref())),
-        Action::Write(value) => client.put(put(key, value)).await.map(|_| Answer::Written),
+        Action::Write(value) => client.put(put(key, value)).await.map(|_| RegisterResponse::Written),
         Action::CompareAndSet { expected, new } => {
             let holds = Compare {
                 key: key.to_owned().into(),
@@ -88,11 +88,11 @@ async fn execute(client: &Client, key: &str, action: Action) -> client::Response
                 success: vec![RequestOp { request: Some(Request::RequestPut(put(key, new))) }],
                 failure: vec![RequestOp { request: Some(Request::RequestRange(get)) }],
             };
-            let answer = client.transact(request).await?;
-            if answer.succeeded {
-                return Ok(Answer::Written);
+            let reply = client.transact(request).await?;
+            if reply.succeeded {
+                return Ok(RegisterResponse::Written);
             }
-            match answer.responses.into_iter().next().and_then(|response| response.response) {
+            match reply.responses.into_iter().next().and_then(|response| response.response) {
                 Some(Response::ResponseRange(found)) => held(found.kvs.first()),
                 other => Err(Status::internal(format!("a read returned {other:?}"))),
             }
@@ -104,12 +104,12 @@ fn put(key: &str, value: u64) -> PutRequest {
     PutRequest { key: key.to_owned().into(), value: value.to_string().into(), ..PutRequest::default() }
 }
 
-fn held(found: Option<&KeyValue>) -> client::Response<Answer> {
+fn held(found: Option<&KeyValue>) -> client::Response<RegisterResponse> {
     let number = |found: &KeyValue| std::str::from_utf8(&found.value).ok()?.parse().ok();
     match found {
-        None => Ok(Answer::Holds(None)),
+        None => Ok(RegisterResponse::Holds(None)),
         Some(found) => match number(found) {
-            Some(value) => Ok(Answer::Holds(Some(value))),
+            Some(value) => Ok(RegisterResponse::Holds(Some(value))),
             None => Err(Status::internal(format!("a register holds {:?}", found.value))),
         },
     }

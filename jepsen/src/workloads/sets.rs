@@ -42,7 +42,7 @@ pub async fn run(round: Round) -> Result<()> {
                 let element = count.fetch_add(1, Ordering::Relaxed);
                 let set = element / ELEMENTS_PER_SET;
                 let client = worker.client.clone();
-                let added = add(&client, format!("{}{element}", folder(&prefix, set)));
+                let added = add(&client, format!("{}{element}", dir(&prefix, set)));
                 worker.perform(Record::Set, Call::Add { set, element }, added).await;
             }
         }
@@ -61,7 +61,7 @@ pub async fn run(round: Round) -> Result<()> {
     run_all(last_reads).await
 }
 
-fn folder(prefix: &str, set: u64) -> String {
+fn dir(prefix: &str, set: u64) -> String {
     format!("{prefix}{set}/")
 }
 
@@ -71,12 +71,12 @@ async fn add(client: &Client, key: String) -> Response<Elements> {
 
 async fn read(worker: &mut Worker, prefix: &str, set: u64) {
     let client = worker.client.clone();
-    let folder = folder(prefix, set);
+    let dir = dir(prefix, set);
     let found = async {
-        let found = client.range(RangeRequest { keys_only: true, ..under(&folder) }).await?;
+        let found = client.range(RangeRequest { keys_only: true, ..under(&dir) }).await?;
         let mut elements = Elements::default();
         for one in found.kvs {
-            let element = std::str::from_utf8(&one.key).ok().and_then(|key| key.strip_prefix(&folder)?.parse().ok());
+            let element = std::str::from_utf8(&one.key).ok().and_then(|key| key.strip_prefix(&dir)?.parse().ok());
             let element = element.ok_or_else(|| tonic::Status::internal(format!("a set holds {:?}", one.key)))?;
             elements.present.insert(element);
             if one.version != 1 {

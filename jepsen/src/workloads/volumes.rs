@@ -1,5 +1,5 @@
-//! A StatefulSet on nodes that are fenced. Each of its pods stands for a volume, which a node writes for as long as the pod may run
-//! there. Now and then the agent of such a node freezes. This program is the provider: it is slow, loses requests, and fails.
+//! A StatefulSet on nodes that are fenced. Each of its pods stands for a volume, which a node writes for as long as the pod may
+//! run there. Now and then the agent of such a node freezes. This program is the provider: it is slow, loses requests, and fails.
 //!
 //! It writes each change of a machine's power into the store, so that the checker has one order for these and for the pods.
 
@@ -28,7 +28,7 @@ use serde_json::json;
 use tokio::time::{sleep, timeout};
 use trireme_localcluster::layout::Layout;
 
-use super::{ANSWER_TIMEOUT, Round, zones::own_api};
+use super::{RESPONSE_TIMEOUT, Round, zones::own_api};
 use crate::{
     cluster::{self, Cluster, Pool},
     wait::soon,
@@ -62,20 +62,20 @@ if [ -e "$node.off" ]; then echo '{"power": "off"}'; else touch "$node.asked"; e
 /// # Errors
 /// When the objects cannot be created, or the cluster does not answer for long.
 pub async fn run(round: Round, cluster: Arc<Cluster>) -> Result<()> {
-    let folder = Layout::at(cluster.folder()).providers();
-    create_objects(&round, &folder).await?;
+    let dir = Layout::at(cluster.dir()).providers();
+    create_objects(&round, &dir).await?;
     let nodes: Vec<&cluster::Node> = cluster.nodes.iter().filter(|node| node.pool == Pool::Volumes).collect();
     let switches = nodes.iter().map(|node| {
         let random = round.random(&node.name);
-        Switch { round: &round, cluster: &cluster, node, folder: folder.clone(), random, changes: 0 }.run()
+        Switch { round: &round, cluster: &cluster, node, dir: dir.clone(), random, changes: 0 }.run()
     });
-    tokio::try_join!(try_join_all(switches.collect::<Vec<_>>()), freeze_agents(&round, &nodes, &folder)).map(drop)
+    tokio::try_join!(try_join_all(switches.collect::<Vec<_>>()), freeze_agents(&round, &nodes, &dir)).map(drop)
 }
 
-async fn create_objects(round: &Round, folder: &Path) -> Result<()> {
-    let plugin = folder.join(PROVIDER);
+async fn create_objects(round: &Round, dir: &Path) -> Result<()> {
+    let plugin = dir.join(PROVIDER);
     if !plugin.exists() {
-        fs::create_dir_all(folder)?;
+        fs::create_dir_all(dir)?;
         fs::write(&plugin, PLUGIN)?;
         fs::set_permissions(&plugin, fs::Permissions::from_mode(0o755))?;
     }
@@ -101,17 +101,17 @@ async fn create_objects(round: &Round, folder: &Path) -> Result<()> {
 
 async fn has_writer(round: &Round, master: &Client, node: &str) -> Result<bool> {
     let selected = ListParams::default().labels(&format!("app={WRITER}")).fields(&format!("spec.nodeName={node}"));
-    Ok(!timeout(ANSWER_TIMEOUT, round.api::<Pod>(master).list(&selected)).await??.items.is_empty())
+    Ok(!timeout(RESPONSE_TIMEOUT, round.api::<Pod>(master).list(&selected)).await??.items.is_empty())
 }
 
-async fn freeze_agents(round: &Round, nodes: &[&cluster::Node], folder: &Path) -> Result<()> {
+async fn freeze_agents(round: &Round, nodes: &[&cluster::Node], dir: &Path) -> Result<()> {
     let mut random = round.random("volumes");
     while round.stop.run_until_cancelled(sleep(OFF_TIME)).await.is_some() {
         let Some((node, master)) = nodes.choose(&mut random).zip(round.kubernetes.choose(&mut random)) else { break };
         if has_writer(round, master, &node.name).await.unwrap_or(false) {
             node.process.signal(Signal::SIGSTOP)?;
             let until_off = async {
-                while !folder.join(format!("{}.off", node.name)).exists() {
+                while !dir.join(format!("{}.off", node.name)).exists() {
                     sleep(POLL_INTERVAL).await;
                 }
             };
@@ -127,14 +127,14 @@ struct Switch<'a> {
     round: &'a Round,
     cluster: &'a Cluster,
     node: &'a cluster::Node,
-    folder: PathBuf,
+    dir: PathBuf,
     random: StdRng,
     changes: u64,
 }
 
 impl Switch<'_> {
     async fn run(mut self) -> Result<()> {
-        let [asked, off] = ["asked", "off"].map(|state| self.folder.join(format!("{}.{state}", self.node.name)));
+        let [asked, off] = ["asked", "off"].map(|state| self.dir.join(format!("{}.{state}", self.node.name)));
         while self.round.stop.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_some() {
             if fs::remove_file(&asked).is_err() || self.random.random_bool(0.3) {
                 continue;
@@ -145,7 +145,7 @@ impl Switch<'_> {
             loop {
                 fs::write(&off, "")?;
                 sleep(OFF_TIME).await;
-                // The second look comes after the last answer that says "off".
+                // The second look comes after the last response that says "off".
                 if self.may_start().await {
                     fs::remove_file(&off)?;
                     if self.may_start().await {
@@ -164,7 +164,7 @@ impl Switch<'_> {
     /// As an administrator must, it leaves a fenced machine off until its pods have moved.
     async fn may_start(&mut self) -> bool {
         let master = &self.round.kubernetes[self.random.random_range(0..self.round.kubernetes.len())];
-        let Ok(Ok(node)) = timeout(ANSWER_TIMEOUT, Api::<Node>::all(master.clone()).get(&self.node.name)).await else {
+        let Ok(Ok(node)) = timeout(RESPONSE_TIMEOUT, Api::<Node>::all(master.clone()).get(&self.node.name)).await else {
             return false;
         };
         let is_fenced =

@@ -17,7 +17,7 @@ use rand::{RngExt, seq::IndexedRandom};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{ANSWER_TIMEOUT, Round};
+use super::{RESPONSE_TIMEOUT, Round};
 use crate::{cluster::Pool, wait::soon};
 
 /// The name of the StatefulSet, and the label `app` of its pods.
@@ -96,9 +96,11 @@ pub async fn run(round: Round) -> Result<()> {
         let masters: Vec<&Client> = round.kubernetes.sample(&mut random, 2).collect();
         let named = format!("{NAMED}-{}", random.random_range(0..NAMED_REPLICAS));
         // A failed request only means one disruption less.
-        let _ = timeout(ANSWER_TIMEOUT, round.api::<Pod>(masters[0]).delete(&named, &DeleteParams::default())).await;
+        let _ = timeout(RESPONSE_TIMEOUT, round.api::<Pod>(masters[0]).delete(&named, &DeleteParams::default())).await;
         let selected = ListParams::default().labels(&Pool::Zones.label());
-        let Ok(Ok(nodes)) = timeout(ANSWER_TIMEOUT, Api::<Node>::all(masters[0].clone()).list(&selected)).await else { continue };
+        let Ok(Ok(nodes)) = timeout(RESPONSE_TIMEOUT, Api::<Node>::all(masters[0].clone()).list(&selected)).await else {
+            continue;
+        };
         // Two at once, in different zones and through different masters.
         let drains = nodes.items.sample(&mut random, 2).zip(masters).map(|(node, master)| drain(&round, master, node.name_any()));
         let drains: Vec<_> = drains.collect();
@@ -122,7 +124,7 @@ async fn drain(round: &Round, master: &Client, node: String) {
         }
         anyhow::Ok(())
     };
-    let _ = timeout(DRAIN_TIME + ANSWER_TIMEOUT, evicting).await;
+    let _ = timeout(DRAIN_TIME + RESPONSE_TIMEOUT, evicting).await;
     // A node that stays cordoned only leaves less room, until its next drain or round.
-    let _ = timeout(ANSWER_TIMEOUT, nodes.uncordon(&node)).await;
+    let _ = timeout(RESPONSE_TIMEOUT, nodes.uncordon(&node)).await;
 }

@@ -156,8 +156,8 @@ mod tests {
     use crate::meta::name;
 
     fn answering(body: String) -> Collection {
-        let answer = move |_| ready(Ok::<_, Infallible>(http::Response::new(Body::from(body.clone().into_bytes()))));
-        Collection::of(Api::<ConfigMap>::all(Client::new(tower::service_fn(answer), "default")))
+        let response = move |_| ready(Ok::<_, Infallible>(http::Response::new(Body::from(body.clone().into_bytes()))));
+        Collection::of(Api::<ConfigMap>::all(Client::new(tower::service_fn(response), "default")))
     }
 
     #[tokio::test]

@@ -58,7 +58,7 @@ pub fn is_already_exists(error: &kube::Error) -> bool {
 }
 
 /// The object has changed since it was read, or a precondition does not hold (409 `Conflict`). A patch with the UID of an
-/// object that has been replaced counts, too, although its answer is 422.
+/// object that has been replaced counts, too, although its response is 422.
 pub fn is_conflict(error: &kube::Error) -> bool {
     let kube::Error::Api(status) = error else { return false };
     let is_replaced = status.details.iter().flat_map(|details| &details.causes).any(|cause| cause.field == "metadata.uid");

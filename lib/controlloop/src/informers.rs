@@ -86,7 +86,8 @@ impl Informers {
         Informers { by_kind: Arc::default(), shutdown: ends, ..self.clone() }
     }
 
-    /// Starts informers that share the node feed instead of having a watch each. Their objects have only the fields that nodes need.
+    /// Starts informers that share the node feed instead of having a watch each. Their objects have only the fields that nodes
+    /// need.
     pub fn feed(&self, add_kinds: impl FnOnce(&mut FedKinds<'_>)) {
         let mut kinds = FedKinds { informers: self, feed: NodeFeed::default() };
         add_kinds(&mut kinds);
@@ -168,7 +169,7 @@ mod tests {
     use super::*;
     use crate::testing::FakeApi;
 
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
     /// Returns the pod's resourceVersion.
     fn add_pod(api: &FakeApi, name: &str) -> u64 {
@@ -182,12 +183,12 @@ mod tests {
         let first = add_pod(&api, "a");
         let informers = Informers::on_standby(api.client(), TaskTracker::new(), CancellationToken::new(), 1);
         let pods = informers.get::<Pod>();
-        assert!(timeout(PATIENCE, pods.synced()).await.is_err());
+        assert!(timeout(WAIT_TIMEOUT, pods.synced()).await.is_err());
         assert_eq!(pods.list().len(), 1);
         informers.activate(first + 1);
-        assert!(timeout(PATIENCE, pods.synced()).await.is_err());
+        assert!(timeout(WAIT_TIMEOUT, pods.synced()).await.is_err());
         add_pod(&api, "b");
-        timeout(PATIENCE, pods.synced()).await.unwrap();
+        timeout(WAIT_TIMEOUT, pods.synced()).await.unwrap();
         assert_eq!(pods.list().len(), 2);
     }
 

@@ -133,7 +133,7 @@ impl Reported {
 }
 
 /// What a stream does next.
-enum Step {
+enum StreamPhase {
     List { continue_token: Option<String> },
     StartWatch,
     Read(BoxStream<'static, Batch>, Versions),
@@ -143,7 +143,7 @@ struct Follower {
     collection: Collection,
     selection: ListParams,
     retry: Retry,
-    step: Step,
+    step: StreamPhase,
     reported: Reported,
     /// All changes up to this resourceVersion have been reported.
     version: String,
@@ -177,12 +177,12 @@ impl Follower {
     }
 
     async fn advance(&mut self) -> kube::Result<()> {
-        match std::mem::replace(&mut self.step, Step::StartWatch) {
-            Step::List { continue_token } => Box::pin(self.list_page(continue_token)).await,
-            Step::StartWatch => Box::pin(self.start_watch()).await,
+        match std::mem::replace(&mut self.step, StreamPhase::StartWatch) {
+            StreamPhase::List { continue_token } => Box::pin(self.list_page(continue_token)).await,
+            StreamPhase::StartWatch => Box::pin(self.start_watch()).await,
             // The standby has ended, so the next step starts a watch without delays.
-            Step::Read(_, versions) if versions != self.wanted_versions() => Ok(()),
-            Step::Read(mut batches, versions) => {
+            StreamPhase::Read(_, versions) if versions != self.wanted_versions() => Ok(()),
+            StreamPhase::Read(mut batches, versions) => {
                 let batch = tokio::select! {
                     batch = timeout(SILENCE_TIMEOUT, batches.next()) => batch.ok().flatten(),
                     // A new watch of a control loop says at once how far it is, even if none of its objects has changed.
@@ -197,7 +197,7 @@ impl Follower {
                         event => self.on_event(event?),
                     }
                 }
-                self.step = Step::Read(batches, versions);
+                self.step = StreamPhase::Read(batches, versions);
                 Ok(())
             }
         }
@@ -209,7 +209,7 @@ impl Follower {
     }
 
     async fn list_page(&mut self, continue_token: Option<String>) -> kube::Result<()> {
-        self.step = Step::List { continue_token: None };
+        self.step = StreamPhase::List { continue_token: None };
         let is_first = continue_token.is_none();
         let page =
             self.collection.list(&ListParams { continue_token, limit: Some(OBJECTS_PER_PAGE), ..self.selection.clone() }).await?;
@@ -221,12 +221,12 @@ impl Follower {
             self.reported.present(object);
         }
         match page.metadata.continue_.filter(|token| !token.is_empty()) {
-            Some(token) => self.step = Step::List { continue_token: Some(token) },
+            Some(token) => self.step = StreamPhase::List { continue_token: Some(token) },
             None => {
                 self.reported.end_list();
                 self.retry.reset();
                 self.version = page.metadata.resource_version.unwrap_or_default();
-                (self.step, self.is_list_unreported) = (Step::StartWatch, true);
+                (self.step, self.is_list_unreported) = (StreamPhase::StartWatch, true);
             }
         }
         // Inside a master, the next page is there without waiting.
@@ -239,7 +239,7 @@ impl Follower {
         let timeout = self.retry.jitter.up_to(LONGEST_WATCH).as_secs().try_into().ok();
         let params = WatchParams { label_selector, field_selector, timeout, ..WatchParams::default() };
         let versions = self.wanted_versions();
-        self.step = Step::Read(self.collection.watch(&params, &self.version, versions).await?, versions);
+        self.step = StreamPhase::Read(self.collection.watch(&params, &self.version, versions).await?, versions);
         Ok(())
     }
 
@@ -262,7 +262,7 @@ impl Follower {
         let code = if let kube::Error::Api(status) = error { status.code } else { 0 };
         // The version of the watch is too old.
         if code == 410 {
-            self.step = Step::List { continue_token: None };
+            self.step = StreamPhase::List { continue_token: None };
         }
         let url = self.collection.path();
         // It is routine that a custom kind is removed or changed.
@@ -278,8 +278,8 @@ impl Follower {
     }
 }
 
-/// Follows the objects that `api` and the selectors of `selection` select. The stream never ends. Errors are logged, and the list or
-/// watch is retried.
+/// Follows the objects that `api` and the selectors of `selection` select. The stream never ends. Errors are logged, and the list
+/// or watch is retried.
 pub fn follow<K>(api: Api<Lean<K>>, selection: ListParams, retry: Retry) -> impl Stream<Item = Update<K>> + Send
 where
     K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
@@ -287,7 +287,8 @@ where
     follow_up_to(api, selection, retry, watch::channel(Some(0)).1)
 }
 
-/// Like [`follow`], but [`Update::Listed`] waits until there is a `required_version`, and all changes up to it have been reported.
+/// Like [`follow`], but [`Update::Listed`] waits until there is a `required_version`, and all changes up to it have been
+/// reported.
 pub(crate) fn follow_up_to<K>(
     api: Api<Lean<K>>,
     selection: ListParams,
@@ -335,7 +336,7 @@ fn follow_collection(
         collection,
         selection,
         retry,
-        step: Step::List { continue_token: None },
+        step: StreamPhase::List { continue_token: None },
         reported: Reported::new(known),
         version: String::new(),
         is_list_unreported: false,

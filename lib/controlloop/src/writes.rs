@@ -1,5 +1,5 @@
-//! The frequent writes of control loops. They send what `kube::Api` sends, but do not decode the object in the answer: the informer
-//! decodes that version anyway.
+//! The frequent writes of control loops. They send what `kube::Api` sends, but do not decode the object in the response: the
+//! informer decodes that version anyway.
 
 use kube::{
     Client, Resource,

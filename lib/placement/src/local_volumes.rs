@@ -1,16 +1,16 @@
 //! What the two halves of the built-in provisioner agree on. A controller creates and deletes the PersistentVolumes. The agent of
-//! a volume's node creates and removes its folder, and reports both in annotations of the volume.
+//! a volume's node creates and removes its directory, and reports both in annotations of the volume.
 
 use k8s_openapi::api::core::v1::PersistentVolume;
 use kube::ResourceExt;
 
 /// The `provisioner` of a StorageClass.
 pub const PROVISIONER: &str = "trireme.io/local";
-/// An annotation of a Node: the folder that contains the folders of its volumes.
+/// An annotation of a Node: the directory that contains the directories of its volumes.
 pub const DIRECTORY: &str = "local.trireme.io/directory";
 /// A label of a volume: the name of its node. The API server lets only that node watch and annotate the volume.
 pub const NODE_LABEL: &str = "local.trireme.io/node";
-/// An annotation of a volume whose folder has been created: the uid of the claim that has mounted it last.
+/// An annotation of a volume whose directory has been created: the uid of the claim that has mounted it last.
 pub const CREATED: &str = "local.trireme.io/created";
 /// An annotation of a volume: the uid of the claim whose data the node has removed.
 pub const EMPTIED: &str = "local.trireme.io/emptied";
@@ -23,12 +23,12 @@ pub fn discarded_claim(volume: &PersistentVolume) -> Option<&str> {
     spec.claim_ref.as_ref()?.uid.as_deref().filter(|uid| is_released && discards && !uid.is_empty())
 }
 
-/// Whether the node must remove the volume's folder.
+/// Whether the node must remove the volume's directory.
 pub fn is_to_be_emptied(volume: &PersistentVolume) -> bool {
     discarded_claim(volume).is_some() && !is_emptied(volume)
 }
 
-/// Whether the node has removed the folder, so that the volume can be deleted or offered again.
+/// Whether the node has removed the directory, so that the volume can be deleted or offered again.
 pub fn is_emptied(volume: &PersistentVolume) -> bool {
     discarded_claim(volume).is_some_and(|uid| volume.annotations().get(EMPTIED).is_some_and(|emptied| emptied == uid))
 }

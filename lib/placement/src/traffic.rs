@@ -1,5 +1,5 @@
-//! What the leader and the nodes agree on about network policies and the gateway: the kind `PeerSlice`, and what a Node says about
-//! itself. The schema of the kind is in `controllers/src/network_policies/definition.yaml`.
+//! What the leader and the nodes agree on about network policies and the gateway: the kind `PeerSlice`, and what a Node says
+//! about itself. The schema of the kind is in `controllers/src/network_policies/crd.yaml`.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -67,7 +67,8 @@ pub fn is_too_large(policy: &NetworkPolicy) -> bool {
     rules.map(|ports| 1 + ports.iter().flatten().filter(is_named).count()).sum::<usize>() > MAX_POLICY_PARTS
 }
 
-/// The pods of one node as network policies see them. It has the node's name. Other nodes read this, as they may not read the pods.
+/// The pods of one node as network policies see them. It has the node's name. Other nodes read this, as they may not read the
+/// pods.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct PeerSlice {
@@ -98,8 +99,8 @@ pub struct NamedPort {
 }
 
 impl PeerGroup {
-    /// A group of this pod alone. It has no address if the pod is on its node's network, or has finished: the address of such a pod
-    /// belongs to others.
+    /// A group of this pod alone. It has no address if the pod is on its node's network, or has finished: the address of such a
+    /// pod belongs to others.
     pub fn of(pod: &PodSummary) -> PeerGroup {
         let is_on_host = pod.spec.as_ref().is_some_and(|spec| spec.is_on_host_network);
         let status = pod.status.as_ref().filter(|status| !matches!(status.phase.as_deref(), Some("Succeeded" | "Failed")));

@@ -5,13 +5,13 @@ use std::{fmt, str::FromStr};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha2::{Digest, Sha256};
 
-/// The permanent id of a member, and of its data folder. It is written as a hexadecimal number.
+/// The permanent id of a member, and of its data directory. It is written as a hexadecimal number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MemberId(pub u64);
 
 impl MemberId {
-    /// The id of a master in the initial list of a new cluster. It follows from the name, so that all masters know the ids before they
-    /// have met.
+    /// The id of a master in the initial list of a new cluster. It follows from the name, so that all masters know the ids before
+    /// they have met.
     pub fn of_initial_master(cluster_id: &str, name: &str) -> Self {
         let digest = Sha256::digest(format!("{cluster_id}/{name}"));
         let mut first = [0; 8];

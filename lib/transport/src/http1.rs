@@ -14,8 +14,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 /// Go limits only their size. A proxy that impersonates a user sends a header for each of the user's groups.
 pub const MAX_HEADERS: usize = 1000;
 
-/// For several requests, one after the other. The connection ends when the sender is dropped and the last answer has been read or
-/// dropped, unless that answer is an upgrade.
+/// For several requests, one after the other. The connection ends when the sender is dropped and the last response has been read
+/// or dropped, unless that answer is an upgrade.
 ///
 /// # Errors
 /// When the connection fails.
@@ -31,7 +31,7 @@ where
     connect_with(&builder, stream).await
 }
 
-/// As [`connect`]. `buffer_bytes` limits the headers of an answer, and how much of its body is read ahead.
+/// As [`connect`]. `buffer_bytes` limits the headers of a response, and how much of its body is read ahead.
 ///
 /// # Errors
 /// When the connection fails.
@@ -45,10 +45,10 @@ where
     connect_with(&builder, stream).await
 }
 
-/// Sends one request, and returns the answer when its headers have arrived.
+/// Sends one request, and returns the response when its headers have arrived.
 ///
 /// # Errors
-/// When the connection fails, or the answer is not HTTP.
+/// When the connection fails, or the response is not HTTP.
 pub async fn exchange<S, B>(stream: S, request: Request<B>) -> hyper::Result<Response<Incoming>>
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
@@ -63,7 +63,7 @@ where
     B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
     let (sender, connection) = builder.handshake(TokioIo::new(stream)).await?;
-    // The caller gets the errors of the connection from the answer and its body.
+    // The caller gets the errors of the connection from the response and its body.
     tokio::spawn(connection.with_upgrades());
     Ok(sender)
 }

@@ -5,11 +5,11 @@ use jiff::Timestamp;
 use rustls::{ClientConnection, ServerConnection, pki_types::CertificateDer};
 use trireme_x509::Certificate;
 
-/// Kubernetes' group of administrators, which have all rights.
+/// Kubernetes' group of administrators, which have all permissions.
 pub const MASTERS: &str = "system:masters";
 /// Kubernetes' group of node agents.
 pub const NODES: &str = "system:nodes";
-/// The group of API servers when they call node agents. It has no rights elsewhere.
+/// The group of API servers when they call node agents. It has no permissions elsewhere.
 pub const NODE_CLIENTS: &str = "trireme:node-clients";
 /// The group of masters as members of the Raft group.
 pub const PEERS: &str = "trireme:masters";

@@ -1,6 +1,6 @@
-//! Joins the writes of an HTTP/2 connection. The h2 crate flushes after every frame with more than a few hundred bytes of data. Each
-//! answer, each watch event and each 16 KiB of a list would cost a system call, and wake the client. Here, bytes are sent when the
-//! connection has nothing more to do.
+//! Joins the writes of an HTTP/2 connection. The h2 crate flushes after every frame with more than a few hundred bytes of data.
+//! Each answer, each watch event and each 16 KiB of a list would cost a system call, and wake the client. Here, bytes are sent
+//! when the connection has nothing more to do.
 
 use std::{
     future::poll_fn,
@@ -16,8 +16,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// With the overhead of TLS records, this fits into the buffer of rustls.
 const JOINED_LIMIT_BYTES: usize = 63 * 1024;
-/// Unused bytes at the start of a buffer. Large buffers begin on a page, and rustls copies to byte 5 of its own. AMD Zen 3 copies 30
-/// times more slowly if the target is a few bytes further into its page than the source.
+/// Unused bytes at the start of a buffer. Large buffers begin on a page, and rustls copies to byte 5 of its own. AMD Zen 3 copies
+/// 30 times more slowly if the target is a few bytes further into its page than the source.
 const BUFFER_OFFSET_BYTES: usize = 512;
 
 /// A stream that ignores flushes. [`JoinedWrites::drive`] flushes it.
@@ -57,7 +57,8 @@ impl<S: AsyncWrite + Unpin> JoinedWrites<S> {
         let mut connection = pin!(connection(Self(buffered.clone())));
         let mut has_yielded = false;
         poll_fn(|context| {
-            // tokio runs a woken task next, which would be after every answer. Waking it again lets the other answers come first.
+            // tokio runs a woken task next, which would be after every response. Waking it again lets the other answers come
+            // first.
             has_yielded = !has_yielded;
             if has_yielded {
                 context.waker().wake_by_ref();

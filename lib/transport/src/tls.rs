@@ -51,15 +51,15 @@ pub fn client(paths: &TlsPaths) -> Result<ClientConfig> {
     LiveCertificate::load(paths)?.client()
 }
 
-/// The configuration of a client that has no certificate. It trusts the `authorities`, PEM.
-pub fn anonymous_client(authorities: &str) -> Result<ClientConfig> {
-    Ok(tls::client(tls::server_verifier(Arc::new(roots(authorities)?))).with_no_client_auth())
+/// The configuration of a client that has no certificate. It trusts the `ca_bundle`, PEM.
+pub fn anonymous_client(ca_bundle: &str) -> Result<ClientConfig> {
+    Ok(tls::client(tls::server_verifier(Arc::new(roots(ca_bundle)?))).with_no_client_auth())
 }
 
 /// A certificate that can be replaced at runtime. Its configurations use the newest certificate for each new connection.
 pub struct LiveCertificate {
     /// The certificate of the peer must be signed by one of them.
-    authorities: Arc<Roots>,
+    ca_bundle: Arc<Roots>,
     current: RwLock<Arc<CertifiedKey>>,
 }
 
@@ -70,21 +70,21 @@ impl fmt::Debug for LiveCertificate {
 }
 
 impl LiveCertificate {
-    /// `authorities` are the certificates, in PEM, that must have signed the certificates of peers.
-    pub fn new(authorities: &str, credentials: &Credentials) -> Result<Arc<Self>> {
-        Ok(Arc::new(Self { authorities: Arc::new(roots(authorities)?), current: RwLock::new(pair(credentials)?) }))
+    /// `ca_bundle` are the certificates, in PEM, that must have signed the certificates of peers.
+    pub fn new(ca_bundle: &str, credentials: &Credentials) -> Result<Arc<Self>> {
+        Ok(Arc::new(Self { ca_bundle: Arc::new(roots(ca_bundle)?), current: RwLock::new(pair(credentials)?) }))
     }
 
     pub fn load(paths: &TlsPaths) -> Result<Arc<Self>> {
         let read = || trireme_text::read_file(&paths.ca).map_err(anyhow::Error::from).and_then(|text| roots(&text));
-        let authorities = read().with_context(|| format!("cannot use {}", paths.ca.display()))?;
+        let ca_bundle = read().with_context(|| format!("cannot use {}", paths.ca.display()))?;
         let credentials = read_credentials(&paths.certificate, &paths.key)?;
         // No reason to stop: the clock of a machine that has just booted may still be corrected.
         let certificate = Certificate::parse(&credentials.certificate).ok();
         if let Some(why) = certificate.and_then(|certificate| certificate.not_valid_yet(SystemClock.now())) {
             error!(path = %paths.certificate.display(), "a certificate is not valid yet: {why}");
         }
-        Ok(Arc::new(Self { authorities: Arc::new(authorities), current: RwLock::new(pair(&credentials)?) }))
+        Ok(Arc::new(Self { ca_bundle: Arc::new(ca_bundle), current: RwLock::new(pair(&credentials)?) }))
     }
 
     /// Uses `credentials` for new connections.
@@ -95,7 +95,7 @@ impl LiveCertificate {
 
     /// The configuration of a server.
     pub fn server(self: &Arc<Self>, clients: ClientCertificates) -> Result<ServerConfig> {
-        let verifier = ClientVerifier::new(self.authorities.clone());
+        let verifier = ClientVerifier::new(self.ca_bundle.clone());
         let verifier = match clients {
             ClientCertificates::Required => verifier,
             ClientCertificates::Optional => verifier.optional(),
@@ -113,7 +113,7 @@ impl LiveCertificate {
 
     /// The configuration of a client.
     pub fn client(self: &Arc<Self>) -> Result<ClientConfig> {
-        Ok(tls::client(tls::server_verifier(self.authorities.clone())).with_client_cert_resolver(self.clone()))
+        Ok(tls::client(tls::server_verifier(self.ca_bundle.clone())).with_client_cert_resolver(self.clone()))
     }
 
     /// Pass the result to [`reload_changed`] to replace this certificate when the files change.
@@ -226,17 +226,17 @@ mod tests {
     use rustls_pki_types::{CertificateDer, pem::PemObject};
 
     use super::*;
-    use crate::certificates::{Authority, KeyFolder, Lifetime, Subject};
+    use crate::certificates::{CertificateAuthority, KeyDir, Lifetime, Subject};
 
     #[test]
     fn new_files_are_used_once_certificate_and_key_match() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let now: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
-        let authority = Authority::open(folder.path(), now).unwrap();
-        let files = KeyFolder::new(folder.path());
-        let issue = || authority.issue(&Subject::admin(), Lifetime::days(30), now).unwrap();
+        let ca = CertificateAuthority::open(dir.path(), now).unwrap();
+        let files = KeyDir::new(dir.path());
+        let issue = || ca.issue(&Subject::admin(), Lifetime::days(30), now).unwrap();
         files.write("admin", &issue()).unwrap();
-        let paths = TlsPaths::in_folder(folder.path(), "admin");
+        let paths = TlsPaths::in_dir(dir.path(), "admin");
         let live = LiveCertificate::load(&paths).unwrap();
         let shown = || live.current.read().cert[0].clone();
         let certificate = |credentials: &Credentials| CertificateDer::from_pem_slice(credentials.certificate.as_bytes()).unwrap();

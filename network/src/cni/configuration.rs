@@ -1,5 +1,5 @@
-//! Reads network configuration lists, selects the list of a folder, and derives the input of each plugin. No I/O except reading
-//! the folder.
+//! Reads network configuration lists, selects the list of a directory, and derives the input of each plugin. No I/O except
+//! reading the directory.
 //!
 //! By the CNI specification 1.1, sections 1 ("Network configuration format") and 4 ("Plugin delegation", "Deriving execution
 //! configuration from plugin configuration").
@@ -163,23 +163,23 @@ fn version_number(text: &str) -> (u32, u32, u32) {
     (next(), next(), next())
 }
 
-/// Selects the network of a folder: the first file, by name, with a valid configuration. Logs a warning for each invalid file
+/// Selects the network of a directory: the first file, by name, with a valid configuration. Logs a warning for each invalid file
 /// before it.
 ///
 /// # Errors
-/// When the folder has no valid configuration.
-pub fn select(folder: &Path) -> Result<NetworkList, NetworkError> {
+/// When the directory has no valid configuration.
+pub fn select(dir: &Path) -> Result<NetworkList, NetworkError> {
     let mut files = Vec::new();
     let known =
         |path: &Path| path.extension().is_some_and(|ending| ["conf", "conflist", "json"].iter().any(|known| ending == *known));
-    match fs::read_dir(folder) {
+    match fs::read_dir(dir) {
         Ok(entries) => {
             for entry in entries {
-                files.push(entry.map_err(NetworkError::io(format!("cannot list {}", folder.display())))?.path());
+                files.push(entry.map_err(NetworkError::io(format!("cannot list {}", dir.display())))?.path());
             }
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => return Err(NetworkError::io(format!("cannot list {}", folder.display()))(error)),
+        Err(error) => return Err(NetworkError::io(format!("cannot list {}", dir.display()))(error)),
     }
     files.retain(|path| known(path));
     files.sort();
@@ -192,7 +192,7 @@ pub fn select(folder: &Path) -> Result<NetworkList, NetworkError> {
             Err(reason) => tracing::warn!(file = %path.display(), reason, "ignoring an invalid network configuration"),
         }
     }
-    Err(NetworkError::Plugin(format!("cni plugin not initialized: no networks found in {}", folder.display())))
+    Err(NetworkError::Plugin(format!("cni plugin not initialized: no networks found in {}", dir.display())))
 }
 
 /// The capabilities that the pod requests from plugins, with the names from the CNI's `CONVENTIONS.md`.
@@ -291,8 +291,8 @@ mod tests {
 
     #[test]
     fn the_first_valid_file_is_selected() {
-        let folder = tempfile::tempdir().unwrap();
-        let missing = select(&folder.path().join("none")).unwrap_err();
+        let dir = tempfile::tempdir().unwrap();
+        let missing = select(&dir.path().join("none")).unwrap_err();
         assert!(missing.to_string().starts_with("cni plugin not initialized"), "{missing}");
         let named = |name: &str| json!({ "name": name, "type": "ptp" }).to_string();
         for (file, content) in [
@@ -301,9 +301,9 @@ mod tests {
             ("20-second.conf", named("second")),
             ("10-first.json", named("first")),
         ] {
-            fs::write(folder.path().join(file), content).unwrap();
+            fs::write(dir.path().join(file), content).unwrap();
         }
-        assert_eq!(select(folder.path()).unwrap().name, "first");
+        assert_eq!(select(dir.path()).unwrap().name, "first");
     }
 
     #[test]

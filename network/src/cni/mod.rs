@@ -1,4 +1,4 @@
-//! Connects pods with the plugins of a folder of network configurations (the Container Network Interface, specification 1.1).
+//! Connects pods with the plugins of a directory of network configurations (the Container Network Interface, specification 1.1).
 
 mod configuration;
 mod plugin;
@@ -25,18 +25,18 @@ use super::{namespace, pod_link};
 /// The settings of a [`CniNetwork`].
 #[derive(Clone, Debug)]
 pub struct CniConfig {
-    /// The folder of network configurations. The first valid file, by name, is used. It is read again for each pod.
+    /// The directory of network configurations. The first valid file, by name, is used. It is read again for each pod.
     pub configuration_dir: PathBuf,
-    /// The folders with the plugins' executables.
+    /// The directories with the plugins' executables.
     pub plugin_dirs: Vec<PathBuf>,
-    /// Where the connections of pods are recorded, so that they can be undone. No other node may use this folder.
+    /// Where the connections of pods are recorded, so that they can be undone. No other node may use this directory.
     pub state_dir: PathBuf,
     /// The timeout for each call of a plugin.
     pub plugin_timeout: Duration,
 }
 
 impl CniConfig {
-    /// Uses the folders in which plugins are usually installed.
+    /// Uses the directories in which plugins are usually installed.
     pub fn new(configuration_dir: PathBuf, state_dir: PathBuf) -> CniConfig {
         CniConfig {
             configuration_dir,

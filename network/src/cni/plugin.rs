@@ -54,7 +54,7 @@ impl Operation {
 /// Finds and runs plugins.
 #[derive(Clone, Debug)]
 pub struct Plugins {
-    /// The folders with executables, in the order of the search.
+    /// The directories with executables, in the order of the search.
     pub search_path: Vec<PathBuf>,
     /// The timeout for each call of a plugin.
     pub timeout: Duration,
@@ -82,12 +82,12 @@ impl Plugins {
     /// Finds the executable of a plugin.
     ///
     /// # Errors
-    /// When it is in no folder of the search path.
+    /// When it is in no directory of the search path.
     pub fn find(&self, kind: &str) -> Result<PathBuf, NetworkError> {
-        let found = self.search_path.iter().map(|folder| folder.join(kind)).find(|path| path.is_file());
+        let found = self.search_path.iter().map(|dir| dir.join(kind)).find(|path| path.is_file());
         found.ok_or_else(|| {
-            let folders: Vec<String> = self.search_path.iter().map(|folder| folder.display().to_string()).collect();
-            NetworkError::Plugin(format!("failed to find plugin {kind:?} in path [{}]", folders.join(" ")))
+            let dirs: Vec<String> = self.search_path.iter().map(|dir| dir.display().to_string()).collect();
+            NetworkError::Plugin(format!("failed to find plugin {kind:?} in path [{}]", dirs.join(" ")))
         })
     }
 
@@ -158,7 +158,7 @@ fn parse_output(output: &Output) -> Result<Value, String> {
     if output.status.success() {
         let is_blank = output.stdout.iter().all(u8::is_ascii_whitespace);
         return match parsed {
-            Some(answer) => Ok(answer),
+            Some(response) => Ok(response),
             None if is_blank => Ok(Value::Null),
             None => Err(format!("its output is not JSON: {}", shortened(&output.stdout))),
         };
@@ -183,6 +183,6 @@ fn shortened(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).trim().chars().take(MOST_CHARACTERS).collect()
 }
 
-fn joined(folders: &[PathBuf]) -> OsString {
-    folders.iter().map(|folder| folder.as_os_str()).collect::<Vec<_>>().join(":".as_ref())
+fn joined(dirs: &[PathBuf]) -> OsString {
+    dirs.iter().map(|dir| dir.as_os_str()).collect::<Vec<_>>().join(":".as_ref())
 }

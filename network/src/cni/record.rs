@@ -30,13 +30,13 @@ pub struct Record {
 /// The records, one file for each sandbox, named after it.
 #[derive(Debug)]
 pub struct Records {
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 impl Records {
-    pub fn open(folder: PathBuf) -> Result<Records, NetworkError> {
-        fs::create_dir_all(&folder).map_err(NetworkError::io(format!("cannot create {}", folder.display())))?;
-        Ok(Records { folder })
+    pub fn open(dir: PathBuf) -> Result<Records, NetworkError> {
+        fs::create_dir_all(&dir).map_err(NetworkError::io(format!("cannot create {}", dir.display())))?;
+        Ok(Records { dir })
     }
 
     pub fn load(&self, sandbox_id: &str) -> Result<Option<Record>, NetworkError> {
@@ -72,14 +72,14 @@ impl Records {
     pub fn sandbox_ids(&self) -> Result<Vec<String>, NetworkError> {
         let list = || -> io::Result<Vec<String>> {
             let mut ids = Vec::new();
-            for entry in fs::read_dir(&self.folder)? {
+            for entry in fs::read_dir(&self.dir)? {
                 let path = entry?.path();
                 let is_record = path.extension().is_some_and(|extension| extension == FILE_EXTENSION);
                 ids.extend(path.file_stem().filter(|_| is_record).and_then(|id| id.to_str()).map(str::to_owned));
             }
             Ok(ids)
         };
-        list().map_err(NetworkError::io(format!("cannot list {}", self.folder.display())))
+        list().map_err(NetworkError::io(format!("cannot list {}", self.dir.display())))
     }
 
     /// The protocol allows only these characters in a container id. They are also safe in file names.
@@ -88,7 +88,7 @@ impl Records {
         if !sandbox_id.starts_with(|first: char| first.is_ascii_alphanumeric()) || !sandbox_id.chars().all(allowed) {
             return Err(NetworkError::Invalid(format!("{sandbox_id:?} is not a valid container ID")));
         }
-        Ok(Path::new(&self.folder).join(format!("{sandbox_id}.{FILE_EXTENSION}")))
+        Ok(Path::new(&self.dir).join(format!("{sandbox_id}.{FILE_EXTENSION}")))
     }
 }
 
@@ -142,8 +142,8 @@ mod tests {
 
     #[test]
     fn records_are_stored_and_unsafe_ids_are_refused() {
-        let folder = tempfile::tempdir().unwrap();
-        let records = Records::open(folder.path().join("results")).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let records = Records::open(dir.path().join("results")).unwrap();
         let network = NetworkList::parse(br#"{ "name": "n", "type": "ptp" }"#).unwrap();
         let record = Record {
             network,

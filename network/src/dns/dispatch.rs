@@ -9,7 +9,7 @@ use super::{
 };
 
 /// What a client gets for a message.
-pub enum Answer {
+pub enum Dispatched {
     Now(Reply),
     /// Another server must be asked first.
     Later {
@@ -19,13 +19,13 @@ pub enum Answer {
     Never,
 }
 
-pub fn answer(handler: &Handler, waiting: &Arc<Quota>, message: &[u8], client: SocketAddr, transport: Transport) -> Answer {
+pub fn answer(handler: &Handler, waiting: &Arc<Quota>, message: &[u8], client: SocketAddr, transport: Transport) -> Dispatched {
     match handler.handle(message, transport) {
-        Reaction::Ignore => Answer::Never,
-        Reaction::Respond(reply) => Answer::Now(reply),
+        Reaction::Ignore => Dispatched::Never,
+        Reaction::Respond(reply) => Dispatched::Now(reply),
         Reaction::Wait(pending) => match waiting.take(client.ip()) {
-            Some(share) => Answer::Later { pending, share },
-            None => Answer::Now(Reply::once(pending.respond(None))),
+            Some(share) => Dispatched::Later { pending, share },
+            None => Dispatched::Now(Reply::once(pending.respond(None))),
         },
     }
 }

@@ -15,7 +15,7 @@ use tokio::{sync::watch, time::Instant};
 use super::{
     domain::{Domain, lower_case},
     forward::{Forwarder, Question, Response},
-    lookup::{Answer, End, lookup},
+    lookup::{End, LookupResult, lookup},
     request::{Authority, Content, Received, Request, Transport, receive},
     zone::Zone,
 };
@@ -86,9 +86,9 @@ impl Handler {
             None if self.domain.relative(&lower_case(name)).is_some() => {
                 return Reaction::Respond(Reply::once(request.error(ResponseCode::ServFail)));
             }
-            None => Answer { end: End::Outside(name.clone()), ..Answer::default() },
+            None => LookupResult { end: End::Outside(name.clone()), ..LookupResult::default() },
         };
-        let Answer { mut answers, additionals, end } = answer;
+        let LookupResult { mut answers, additionals, end } = answer;
         let code = match end {
             End::Found => ResponseCode::NoError,
             End::NoSuchName => ResponseCode::NXDomain,

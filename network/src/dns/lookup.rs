@@ -13,7 +13,7 @@ use trireme_primitives::dns_settings::Override;
 use super::{
     domain::{Domain, TTL, lower_case},
     service_records::{Part, Records, address_records, addresses_of, service_records},
-    source::Target,
+    source::NameTarget,
     zone::{Zone, service_key},
 };
 
@@ -25,7 +25,7 @@ const MAX_ALIASES: usize = 8;
 
 /// What the zone knows about a question.
 #[derive(Debug, Default)]
-pub struct Answer {
+pub struct LookupResult {
     pub answers: Vec<Record>,
     pub additionals: Vec<Record>,
     pub end: End,
@@ -69,8 +69,8 @@ impl AtName {
 }
 
 /// Looks for the records of a type at a name, and follows aliases within the zone.
-pub fn lookup(domain: &Domain, zone: &Zone, name: &Name, kind: RecordType) -> Answer {
-    let mut answer = Answer::default();
+pub fn lookup(domain: &Domain, zone: &Zone, name: &Name, kind: RecordType) -> LookupResult {
+    let mut answer = LookupResult::default();
     let mut name = name.clone();
     for _ in 0..=MAX_ALIASES {
         match at_name(domain, zone, &name, kind) {
@@ -86,12 +86,12 @@ pub fn lookup(domain: &Domain, zone: &Zone, name: &Name, kind: RecordType) -> An
                 }
                 name = target;
             }
-            AtName::NoSuchName => return Answer { end: End::NoSuchName, ..answer },
-            AtName::Outside => return Answer { end: End::Outside(name), ..answer },
+            AtName::NoSuchName => return LookupResult { end: End::NoSuchName, ..answer },
+            AtName::Outside => return LookupResult { end: End::Outside(name), ..answer },
         }
     }
     // The aliases lead in a circle.
-    Answer { end: End::NoSuchName, ..Answer::default() }
+    LookupResult { end: End::NoSuchName, ..LookupResult::default() }
 }
 
 fn at_name(domain: &Domain, zone: &Zone, owner: &Name, kind: RecordType) -> AtName {
@@ -133,9 +133,9 @@ fn at_name(domain: &Domain, zone: &Zone, owner: &Name, kind: RecordType) -> AtNa
             let key = service_key(namespace, service);
             let Some((service, part)) = zone.service(&key).zip(Part::parse(below)) else { return AtName::NoSuchName };
             match &service.target {
-                Target::Name(target) if part == Part::Whole => AtName::alias(target),
-                Target::Name(_) => AtName::NoSuchName,
-                Target::Addresses(_) | Target::Endpoints => {
+                NameTarget::Name(target) if part == Part::Whole => AtName::alias(target),
+                NameTarget::Name(_) => AtName::NoSuchName,
+                NameTarget::Addresses(_) | NameTarget::Endpoints => {
                     service_records(domain, zone, owner, &key, part, kind).map_or(AtName::NoSuchName, AtName::Records)
                 }
             }

@@ -9,7 +9,7 @@ use hickory_proto::rr::{
 
 use super::{
     domain::{Domain, TTL},
-    source::{Endpoint, Port, Target},
+    source::{Endpoint, NameTarget, Port},
     zone::Zone,
 };
 use crate::avoided::Reach;
@@ -61,7 +61,7 @@ impl<'a> Part<'a> {
 }
 
 /// An address at which clients reach a Service.
-struct Place<'a> {
+struct ServiceAddress<'a> {
     /// The name of the endpoint with this address. `None` for a cluster IP.
     endpoint: Option<&'a str>,
     address: IpAddr,
@@ -70,16 +70,16 @@ struct Place<'a> {
 }
 
 /// The places that `part` of a Service stands for.
-fn places<'a>(zone: &'a Zone, key: &'a str, part: Part<'a>) -> Box<dyn Iterator<Item = Place<'a>> + 'a> {
+fn places<'a>(zone: &'a Zone, key: &'a str, part: Part<'a>) -> Box<dyn Iterator<Item = ServiceAddress<'a>> + 'a> {
     let included = move |ports: &[Port]| {
         let numbers: Rc<[u16]> = ports.iter().filter(|port| part.includes_port(port)).map(|port| port.number).collect();
         Some(numbers).filter(|numbers| !numbers.is_empty() || !matches!(part, Part::Port { .. }))
     };
     match zone.service(key).map(|service| (&service.target, &service.ports)) {
-        Some((Target::Addresses(addresses), ports)) if !matches!(part, Part::Endpoint(_)) => Box::new(
+        Some((NameTarget::Addresses(addresses), ports)) if !matches!(part, Part::Endpoint(_)) => Box::new(
             addresses
                 .iter()
-                .filter_map(move |address| Some(Place { endpoint: None, address: *address, ports: included(ports)? })),
+                .filter_map(move |address| Some(ServiceAddress { endpoint: None, address: *address, ports: included(ports)? })),
         ),
         _ => {
             let worst_reach = worst_useful_reach(zone, key, part);
@@ -89,7 +89,7 @@ fn places<'a>(zone: &'a Zone, key: &'a str, part: Part<'a>) -> Box<dyn Iterator<
             Box::new(zone.slices(key).flat_map(move |slice| {
                 let ports = included(&slice.ports);
                 slice.endpoints.iter().filter(is_included).filter_map(move |endpoint| {
-                    Some(Place { endpoint: Some(&endpoint.name), address: endpoint.address, ports: ports.clone()? })
+                    Some(ServiceAddress { endpoint: Some(&endpoint.name), address: endpoint.address, ports: ports.clone()? })
                 })
             }))
         }
@@ -105,8 +105,8 @@ fn worst_useful_reach(zone: &Zone, key: &str, part: Part<'_>) -> Reach {
     zone.avoided.worst_useful_reach(endpoints.map(|endpoint| zone.avoided.reach(None, endpoint.address))).unwrap_or(Reach::Silent)
 }
 
-/// The records of a type for `part` of a Service. `None` if there is no such part. A headless Service without ready endpoints does
-/// not exist either (2.4.1 in the specification).
+/// The records of a type for `part` of a Service. `None` if there is no such part. A headless Service without ready endpoints
+/// does not exist either (2.4.1 in the specification).
 pub fn service_records(
     domain: &Domain,
     zone: &Zone,
@@ -129,7 +129,7 @@ pub fn service_records(
 }
 
 /// A record for each port at each name, and the addresses of these names.
-fn port_records<'a>(domain: &Domain, owner: &Name, key: &str, places: impl Iterator<Item = Place<'a>>) -> Records {
+fn port_records<'a>(domain: &Domain, owner: &Name, key: &str, places: impl Iterator<Item = ServiceAddress<'a>>) -> Records {
     let mut ports: Vec<(Option<&str>, u16)> = Vec::new();
     let mut addresses: Vec<(Option<&str>, IpAddr)> = Vec::new();
     for place in places.filter(|place| !place.ports.is_empty()) {

@@ -181,8 +181,8 @@ fn add_address(message: &mut Message, ttl: u32, last: u8) {
     message.add_answer(Record::from_rdata(name, ttl, RData::A(A(Ipv4Addr::new(192, 0, 2, last)))));
 }
 
-/// A DNS server for other names that answers with 192.0.2.1. There is no response for names that begin with `dead`, an unreadable one for
-/// `broken`, a late one for `slow`, and only a truncated one for `long`, because connections get no response.
+/// A DNS server for other names that answers with 192.0.2.1. There is no response for names that begin with `dead`, an unreadable
+/// one for `broken`, a late one for `slow`, and only a truncated one for `long`, because connections get no response.
 async fn unreliable_upstream() -> SocketAddr {
     let (listener, socket) = on_free_port(bind_both).await;
     let address = listener.local_addr().unwrap();
@@ -406,9 +406,9 @@ async fn long_responses_are_fetched_over_tcp() {
 
 #[tokio::test]
 async fn the_clusters_names_work_without_other_servers() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let (server, handler) = serve(Some(zone()), &[]).await;
-    let missing = folder.path().join("resolv.conf");
+    let missing = dir.path().join("resolv.conf");
     let following = handler.forwarder.clone();
     tokio::spawn(async move { following.follow_resolv_conf(&missing, Vec::new).await });
     assert_eq!(addresses(&ask_for(server, "web.shop.svc.cluster.local").await), ["10.96.0.7"]);

@@ -50,7 +50,7 @@ impl TryFrom<String> for Port {
 /// Where a Service's name leads.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Target {
+pub enum NameTarget {
     /// To its cluster IPs.
     Addresses(Vec<IpAddr>),
     /// To its endpoints: the Service is headless.
@@ -61,12 +61,12 @@ pub enum Target {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceSource {
-    pub target: Target,
+    pub target: NameTarget,
     /// Only those of a Service with cluster IPs. The ports of a headless Service are those of its endpoints.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<Port>,
-    /// Its pods find each other by its name, whatever their state (`publishNotReadyAddresses`). Not on disk, because a node avoids no
-    /// machine before it has reached a master.
+    /// Its pods find each other by its name, whatever their state (`publishNotReadyAddresses`). Not on disk, because a node
+    /// avoids no machine before it has reached a master.
     #[serde(skip)]
     pub names_all_pods: bool,
 }
@@ -77,18 +77,22 @@ impl ServiceSource {
         let spec = service.spec.as_ref()?;
         if spec.type_.as_deref() == Some("ExternalName") {
             let name = spec.external_name.clone().filter(|name| name.parse::<IpAddr>().is_err())?;
-            return Some(ServiceSource { target: Target::Name(name), ports: Vec::new(), names_all_pods: false });
+            return Some(ServiceSource { target: NameTarget::Name(name), ports: Vec::new(), names_all_pods: false });
         }
         let listed = spec.cluster_ips.as_deref().unwrap_or_default();
         let all = if listed.is_empty() { spec.cluster_ip.as_slice() } else { listed };
         if all.first().is_some_and(|address| address == "None") {
             let names_all_pods = spec.publish_not_ready_addresses == Some(true);
-            return Some(ServiceSource { target: Target::Endpoints, ports: Vec::new(), names_all_pods });
+            return Some(ServiceSource { target: NameTarget::Endpoints, ports: Vec::new(), names_all_pods });
         }
         let addresses: Vec<IpAddr> = all.iter().filter_map(|address| address.parse().ok()).collect();
         let ports = spec.ports.iter().flatten();
         let ports = ports.filter_map(|port| Port::new(port.name.as_ref(), port.protocol.as_ref(), port.port)).collect();
-        (!addresses.is_empty()).then_some(ServiceSource { target: Target::Addresses(addresses), ports, names_all_pods: false })
+        (!addresses.is_empty()).then_some(ServiceSource {
+            target: NameTarget::Addresses(addresses),
+            ports,
+            names_all_pods: false,
+        })
     }
 }
 

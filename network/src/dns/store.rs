@@ -93,8 +93,8 @@ mod tests {
 
     #[test]
     fn a_saved_zone_is_complete() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("dns.json");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("dns.json");
         assert!(load(&path).is_none());
         save(&path, &zone()).unwrap();
         let loaded = load(&path).unwrap();
@@ -115,8 +115,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_last_change_is_saved_at_the_shutdown() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("dns.json");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("dns.json");
         let shutdown = CancellationToken::new();
         let (published, receiver) = watch::channel(None);
         published.send_replace(Some(Arc::new(zone())));

@@ -12,7 +12,7 @@ use tokio::{
 use tokio_util::codec::{FramedRead, FramedWrite, LengthDelimitedCodec};
 
 use super::{
-    dispatch::{Answer, answer},
+    dispatch::{Dispatched, answer},
     handler::Handler,
     quota::Quota,
     request::{MAX_QUERY_BYTES, Transport},
@@ -76,9 +76,9 @@ async fn serve_connection(stream: TcpStream, client: SocketAddr, handler: &Arc<H
                 };
                 let Some(query) = query.transpose()? else { break };
                 match answer(handler, waiting, &query, client, Transport::Tcp) {
-                    Answer::Now(reply) => Some(reply.message),
-                    Answer::Never => None,
-                    Answer::Later { pending: unfinished, share } => {
+                    Dispatched::Now(reply) => Some(reply.message),
+                    Dispatched::Never => None,
+                    Dispatched::Later { pending: unfinished, share } => {
                         // The question stays open if the client leaves. It must count for this client until then.
                         let handler = handler.clone();
                         pending.push(tokio::spawn(async move {

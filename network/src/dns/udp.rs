@@ -15,7 +15,7 @@ use nix::sys::socket::{setsockopt, sockopt::RcvBufForce};
 use tokio::runtime::Handle;
 
 use super::{
-    dispatch::{Answer, answer},
+    dispatch::{Dispatched, answer},
     handler::{Handler, Reuse},
     quota::Quota,
     recent::RecentResponses,
@@ -85,14 +85,14 @@ fn serve(socket: &Arc<UdpSocket>, handler: &Arc<Handler>, waiting: &Arc<Quota>, 
             continue;
         }
         match answer(handler, waiting, query, client, Transport::Udp) {
-            Answer::Never => {}
-            Answer::Now(reply) => {
+            Dispatched::Never => {}
+            Dispatched::Now(reply) => {
                 send(socket, &reply.message, client);
                 if reply.reuse == Reuse::UntilZoneChanges {
                     recent.insert(query, reply.message);
                 }
             }
-            Answer::Later { pending, share } => {
+            Dispatched::Later { pending, share } => {
                 let socket = Arc::downgrade(socket);
                 let handler = handler.clone();
                 runtime.spawn(async move {

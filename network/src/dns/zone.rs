@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 use serde::{Deserialize, Serialize};
 use trireme_primitives::dns_settings::{DnsSettings, SERVICE_NAME, SERVICE_NAMESPACE};
 
-use super::source::{Endpoint, ServiceSource, SliceSource, Target};
+use super::source::{Endpoint, NameTarget, ServiceSource, SliceSource};
 use crate::avoided::Avoided;
 
 /// The name of a Service as the queries contain it: `name.namespace`.
@@ -28,7 +28,8 @@ pub struct Zone {
     slices: imbl::HashMap<String, BTreeMap<String, Arc<SliceSource>>>,
     /// The Services with these cluster IPs.
     services_by_address: imbl::HashMap<IpAddr, String>,
-    /// The names (`hostname.service.namespace`) of the endpoints that have a reverse name. A name can be in two slices for a moment.
+    /// The names (`hostname.service.namespace`) of the endpoints that have a reverse name. A name can be in two slices for a
+    /// moment.
     endpoints_by_address: imbl::HashMap<IpAddr, Vec<String>>,
 }
 
@@ -149,7 +150,7 @@ fn effect(is_changed: bool) -> Effect {
 }
 
 fn cluster_ips(service: &ServiceSource) -> &[IpAddr] {
-    if let Target::Addresses(addresses) = &service.target { addresses } else { &[] }
+    if let NameTarget::Addresses(addresses) = &service.target { addresses } else { &[] }
 }
 
 fn with_reverse_name(slice: &SliceSource) -> impl Iterator<Item = &Endpoint> {
@@ -198,7 +199,7 @@ mod tests {
 
     fn at(address: &str) -> Option<ServiceSource> {
         Some(ServiceSource {
-            target: Target::Addresses(vec![address.parse().unwrap()]),
+            target: NameTarget::Addresses(vec![address.parse().unwrap()]),
             ports: Vec::new(),
             names_all_pods: false,
         })

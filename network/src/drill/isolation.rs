@@ -1,5 +1,6 @@
-//! Drops or delays the packets between this machine and the nodes, pods and masters outside of its drill. One kind of connection stays open, on
-//! which the agent asks whether the drill goes on. Other machines, such as that of an administrator, are not affected.
+//! Drops or delays the packets between this machine and the nodes, pods and masters outside of its drill. One kind of connection
+//! stays open, on which the agent asks whether the drill goes on. Other machines, such as that of an administrator, are not
+//! affected.
 
 use std::{collections::BTreeSet, error::Error, fmt::Write, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -39,7 +40,7 @@ const SPARED: u32 = 0x1000_0000;
 /// How long a cut lasts without a renewal. Enough for an election, and to try every master.
 const CUT_LIFETIME: Duration = Duration::from_secs(10);
 const RENEW_INTERVAL: Duration = Duration::from_secs(1);
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(1500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Returns when the cut has ended.
 pub async fn isolate(config: &DrillConfig, drill: &Drill, nodes: &Informer<Node>) {
@@ -77,7 +78,7 @@ async fn keep_isolated(config: &DrillConfig, drill: &Drill, nodes: &Informer<Nod
         if masters.is_empty() || confirmed.elapsed() >= CUT_LIFETIME {
             return Err(NetworkError::Invalid("no master confirms that the drill is still running".to_owned()));
         }
-        match timeout(ANSWER_TIMEOUT, goes_on(drill, masters[0], &tls)).await {
+        match timeout(RESPONSE_TIMEOUT, goes_on(drill, masters[0], &tls)).await {
             Ok(Ok(false)) => break,
             Ok(Ok(true)) => {
                 confirmed = Instant::now();
@@ -98,7 +99,7 @@ async fn keep_isolated(config: &DrillConfig, drill: &Drill, nodes: &Informer<Nod
     Ok(())
 }
 
-/// The read is linearizable, so a master that is cut off with this node gives no answer.
+/// The read is linearizable, so a master that is cut off with this node gives no response.
 async fn goes_on(drill: &Drill, master: SocketAddr, tls: &Arc<ClientConfig>) -> Result<bool, Box<dyn Error + Send + Sync>> {
     let socket = if master.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     SockRef::from(&socket).set_mark(SPARED)?;

@@ -24,13 +24,13 @@ use super::{
     netlink::{errno_of, netlink},
     peer::Peer,
     public_key::PublicKey,
-    routes::{Route, Target},
+    routes::{NextHop, Route},
     topology::PODS_TO_NODES_TABLE,
     uplink::Uplink,
 };
 
-/// The names of the interfaces begin with this. User-space WireGuard identifies an interface by its name alone, so nodes that share
-/// a machine need different names.
+/// The names of the interfaces begin with this. User-space WireGuard identifies an interface by its name alone, so nodes that
+/// share a machine need different names.
 pub const ENCRYPTED_PREFIX: &str = "trw";
 
 /// How often a node behind NAT sends a packet to each peer, so that the peer can reach it. WireGuard's manual suggests this time.
@@ -47,9 +47,9 @@ pub struct Encryption {
 }
 
 impl Encryption {
-    /// Reads the node's key from the folder, or creates one.
-    pub fn open(folder: &Path, node_address: IpAddr, program: Vec<OsString>) -> Result<Encryption, NetworkError> {
-        let key_file = folder.join("wireguard-key");
+    /// Reads the node's key from the directory, or creates one.
+    pub fn open(dir: &Path, node_address: IpAddr, program: Vec<OsString>) -> Result<Encryption, NetworkError> {
+        let key_file = dir.join("wireguard-key");
         let public_key = own_key(&key_file)?;
         let interface = interfaces::unique_name(ENCRYPTED_PREFIX, &public_key.to_string());
         Ok(Encryption { interface, public_key, key_file, node_address, program })
@@ -121,9 +121,9 @@ fn wg_peers(peers: &[&Peer], is_ipv4: bool, nat: Nat) -> BTreeMap<PublicKey, WgP
 fn routes(peer: &WgPeer, interface: u32, uplink: &Uplink) -> Vec<Route> {
     let route = |network: &IpCidr| {
         if peer.endpoint.is_some_and(|endpoint| IpCidr::single(endpoint.ip()) == *network) {
-            return Route { table: PODS_TO_NODES_TABLE, ..Route::new(*network, Target::Interface(interface), None) };
+            return Route { table: PODS_TO_NODES_TABLE, ..Route::new(*network, NextHop::Interface(interface), None) };
         }
-        Route::new(*network, Target::Interface(interface), uplink.address(network.is_ipv4()))
+        Route::new(*network, NextHop::Interface(interface), uplink.address(network.is_ipv4()))
     };
     peer.networks.iter().map(route).collect()
 }

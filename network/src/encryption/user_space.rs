@@ -52,7 +52,7 @@ pub(super) async fn start(program: &[OsString], interface: &str, log: &Path) -> 
         .map_err(NetworkError::io("cannot start the encryption"))?;
     let mut line = String::new();
     if let Some(output) = child.stdout.take() {
-        // Without an answer the line stays empty.
+        // Without a response the line stays empty.
         let _ = tokio::time::timeout(START_TIMEOUT, BufReader::new(output).read_line(&mut line)).await;
     }
     if line.trim() == READY {

@@ -24,7 +24,7 @@ use trireme_primitives::ip_cidr::IpCidr;
 use super::{
     arp::MacAddress,
     candidates::{Cluster, is_node_relevant, is_service_relevant, is_slice_relevant},
-    claim::{Action, Claim, Place, TICK},
+    claim::{Action, Candidacy, Claim, TICK},
     interface::{Interface, protect_node},
     link::{KernelLink, Link},
     neighbours::Holder,
@@ -38,7 +38,7 @@ const REPAIR_INTERVAL: Duration = Duration::from_secs(5);
 const BATCH_INTERVAL: Duration = Duration::from_millis(100);
 
 /// This node's place for each address; `None` until the cluster's objects are known.
-type Ranks = Option<BTreeMap<IpAddr, Place>>;
+type Ranks = Option<BTreeMap<IpAddr, Candidacy>>;
 
 /// The value of [`HARDWARE_ADDRESS`](super::HARDWARE_ADDRESS) for the node with the address `own`. `None` if it cannot answer for
 /// addresses; [`announce`] logs why.
@@ -148,8 +148,8 @@ async fn rank_nodes(
     }
 }
 
-/// Answers for the addresses in `ranks` when it is this node's turn, until `shutdown`. `own` is the node's address. The addresses stay
-/// on the interface afterwards, so that a restart interrupts nothing.
+/// Answers for the addresses in `ranks` when it is this node's turn, until `shutdown`. `own` is the node's address. The addresses
+/// stay on the interface afterwards, so that a restart interrupts nothing.
 pub async fn announce(own: IpAddr, mut ranks: watch::Receiver<Ranks>, shutdown: CancellationToken) {
     let mut last_failure = String::new();
     loop {
@@ -236,7 +236,7 @@ impl<'a> Announcer<'a> {
         }
     }
 
-    async fn set_ranks(&mut self, ranks: &BTreeMap<IpAddr, Place>) -> Result<(), NetworkError> {
+    async fn set_ranks(&mut self, ranks: &BTreeMap<IpAddr, Candidacy>) -> Result<(), NetworkError> {
         let held = self.link.addresses().await?;
         for address in held.iter().filter(|address| !ranks.contains_key(address)) {
             self.give_up(*address).await?;
@@ -259,7 +259,8 @@ impl<'a> Announcer<'a> {
         Ok(())
     }
 
-    /// Restores what other programs have removed: addresses, for example when systemd-networkd starts, and rules, when a firewall does.
+    /// Restores what other programs have removed: addresses, for example when systemd-networkd starts, and rules, when a firewall
+    /// does.
     async fn repair(&self) -> Result<(), NetworkError> {
         let present = self.link.addresses().await?;
         for (address, _) in self.claims.iter().filter(|(address, claim)| claim.is_holding() && !present.contains(address)) {
@@ -281,7 +282,7 @@ impl<'a> Announcer<'a> {
     }
 
     async fn tick(&mut self) -> Result<(), NetworkError> {
-        // If this process was paused, the answers to its probes wait in the socket.
+        // If this process was paused, the responses to its probes wait in the socket.
         for holder in self.link.receive_waiting() {
             self.hear(holder).await?;
         }

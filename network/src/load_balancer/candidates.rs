@@ -21,7 +21,7 @@ use trireme_placement::{
 use trireme_primitives::{ip_cidr::IpCidr, ip_family::IpFamily, zones::ZONE_LABEL};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{HARDWARE_ADDRESS, arp::MacAddress, claim::Place};
+use super::{HARDWARE_ADDRESS, arp::MacAddress, claim::Candidacy};
 
 /// The annotation of Services whose addresses come from the cluster's own pool. Others have their own way to be reached.
 const MANAGED: &str = "trireme.io/load-balancer";
@@ -74,7 +74,7 @@ struct Candidate<'a> {
 impl Cluster {
     /// The place of the node `own` in the line for each address. Addresses for which it can never answer are left out. Only nodes
     /// in `subnet` hear each other.
-    pub fn places(&self, own: &str, subnet: IpCidr) -> BTreeMap<IpAddr, Place> {
+    pub fn places(&self, own: &str, subnet: IpCidr) -> BTreeMap<IpAddr, Candidacy> {
         let of_family = |family| {
             self.nodes
                 .iter()
@@ -194,16 +194,16 @@ fn line(address: IpAddr, mut candidates: Vec<Candidate<'_>>) -> Vec<Candidate<'_
     ranked.into_iter().map(|(node, _)| node).collect()
 }
 
-fn place_in(line: &[Candidate<'_>], own: &str) -> Option<Place> {
+fn place_in(line: &[Candidate<'_>], own: &str) -> Option<Candidacy> {
     let (first, others) = line.split_first()?;
     let must_leave = |node: &Candidate<'_>| node.suitability == Suitability::Evacuated && first.suitability == Suitability::Good;
     if first.name == own {
         let equals = others.iter().filter(|node| node.suitability == first.suitability).filter_map(|node| node.interface);
         let evacuated = others.iter().filter(|node| must_leave(node)).filter_map(|node| node.interface);
-        return Some(Place { equals: equals.collect(), evacuated: evacuated.collect(), ..Place::default() });
+        return Some(Candidacy { equals: equals.collect(), evacuated: evacuated.collect(), ..Candidacy::default() });
     }
     let rank = line.iter().position(|node| node.name == own)?;
-    Some(Place { rank, is_away: must_leave(&line[rank]), ..Place::default() })
+    Some(Candidacy { rank, is_away: must_leave(&line[rank]), ..Candidacy::default() })
 }
 
 #[cfg(test)]
@@ -327,6 +327,6 @@ mod tests {
             serde_json::from_value(json!({"loadBalancer": {"ingress": [{"ip": "fd00::200"}]}})).unwrap();
         let places = |node| cluster.places(node, "192.0.2.0/24".parse().unwrap());
         assert_eq!(places("node-1"), BTreeMap::new());
-        assert_eq!(places("node-2"), BTreeMap::from([("fd00::200".parse().unwrap(), Place::default())]));
+        assert_eq!(places("node-2"), BTreeMap::from([("fd00::200".parse().unwrap(), Candidacy::default())]));
     }
 }

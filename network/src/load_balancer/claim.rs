@@ -3,8 +3,8 @@
 //! The first three in line watch the address, and take it after a few unanswered probes. Only the node that has it knows the open
 //! connections, so each move breaks them. That is why the first in line takes it only from a node that is less suitable.
 //!
-//! Nodes that were separated may have it at the same time. When they hear each other again, the one that was cut off gives it up, or
-//! else the one that is later in line. If both believe to be the first, the higher hardware address does.
+//! Nodes that were separated may have it at the same time. When they hear each other again, the one that was cut off gives it up,
+//! or else the one that is later in line. If both believe to be the first, the higher hardware address does.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -15,7 +15,7 @@ pub type Rank = usize;
 
 /// Where this node stands in the line for an address.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Place {
+pub struct Candidacy {
     pub rank: Rank,
     /// For the first in line: the interfaces of the nodes that are as suitable as this one.
     pub equals: BTreeSet<MacAddress>,
@@ -31,8 +31,9 @@ pub struct Place {
 pub const TICK: Duration = Duration::from_millis(200);
 /// After how many unanswered probes each rank takes the address. Later ranks only wait for a new ranking.
 const UNANSWERED_PROBES: [u32; 3] = [1, 3, 6];
-/// How many more probes go to the holder in each tick after it has missed one. A node that loses packets must not take the address from
-/// a holder that others still hear. If half of all probes are lost, a holder then misses three ticks less than once a month.
+/// How many more probes go to the holder in each tick after it has missed one. A node that loses packets must not take the
+/// address from a holder that others still hear. If half of all probes are lost, a holder then misses three ticks less than once
+/// a month.
 const REPEATED_PROBES: usize = 11;
 /// How long the first in line leaves the address to a less suitable node that answers. That one may be suitable again soon.
 const PREEMPT_DELAY: Duration = Duration::from_secs(10);
@@ -42,18 +43,19 @@ const ANNOUNCE_AFTER: [Duration; 4] =
 /// How often a node that finds the address on its interface asks for another holder before it announces the address. The machine
 /// may have been away together with its agent.
 const PROBES_AFTER_RESTART: u32 = 4;
-/// When a node that was cut off announces the address, if it has found no other holder. All zones may have been cut off from each other.
-/// The node that the clients use has then given the address up too.
+/// When a node that was cut off announces the address, if it has found no other holder. All zones may have been cut off from each
+/// other. The node that the clients use has then given the address up too.
 const ANNOUNCE_AFTER_RETURN_TICKS: [u32; 2] = [4, 9];
 /// How often to look for another node that has the address too.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// How long nodes from the third in line on keep an address that another node has too. One that was cut off gives it up in this time.
+/// How long nodes from the third in line on keep an address that another node has too. One that was cut off gives it up in this
+/// time.
 const LATER_YIELD_AFTER: Duration = Duration::from_millis(100);
 /// How long the second in line keeps it. Nodes later in line give it up in this time.
 const SECOND_YIELDS_AFTER: Duration = Duration::from_millis(400);
 /// How long the first in line keeps it before hardware addresses decide.
 const FIRST_YIELDS_AFTER: Duration = Duration::from_secs(3);
-/// After how long without an answer the other node no longer has the address.
+/// After how long without a response the other node no longer has the address.
 const CONFLICT_TIMEOUT: Duration = Duration::from_millis(700);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,7 +74,7 @@ pub enum Action {
 #[derive(Debug)]
 pub struct Claim {
     own: MacAddress,
-    place: Place,
+    place: Candidacy,
     state: ClaimRole,
 }
 
@@ -103,8 +105,8 @@ struct Hold {
     /// While there are any, the clients are probably with any other node that has the address.
     probes_left: u32,
     ticks_since_return: u32,
-    /// It took the address after its return, because nobody answered. So no other node has the clients, and the line decides a conflict.
-    /// Otherwise two returning nodes could take the address and give it up to each other, again and again.
+    /// It took the address after its return, because nobody answered. So no other node has the clients, and the line decides a
+    /// conflict. Otherwise two returning nodes could take the address and give it up to each other, again and again.
     was_vacant: bool,
     next_check: Duration,
     conflict: Option<Conflict>,
@@ -128,12 +130,12 @@ impl Conflict {
 
 impl Claim {
     /// `own` is the hardware address of this node's interface.
-    pub fn new(own: MacAddress, place: Place) -> Self {
+    pub fn new(own: MacAddress, place: Candidacy) -> Self {
         Self { own, place, state: ClaimRole::Watching(Watch::default()) }
     }
 
     /// The claim to an address that this node has already, from before a restart.
-    pub fn resumed(own: MacAddress, place: Place, now: Duration) -> Self {
+    pub fn resumed(own: MacAddress, place: Candidacy, now: Duration) -> Self {
         Self { own, place, state: ClaimRole::Holding(Hold { probes_left: PROBES_AFTER_RESTART, ..Hold::new(now) }) }
     }
 
@@ -142,7 +144,7 @@ impl Claim {
         matches!(self.state, ClaimRole::Holding(_))
     }
 
-    pub fn set_place(&mut self, place: Place) {
+    pub fn set_place(&mut self, place: Candidacy) {
         if self.place.rank != place.rank
             && let ClaimRole::Watching(watch) = &mut self.state
         {
@@ -265,7 +267,8 @@ impl Hold {
                 actions.push(Action::Announce);
             }
             Some(conflict) if conflict.is_open(now) => {
-                // The other node may give the address up at any moment, right after an announcement that has drawn the clients to it.
+                // The other node may give the address up at any moment, right after an announcement that has drawn the clients to
+                // it.
                 actions.extend([Action::Probe(Some(conflict.with)), Action::Announce]);
             }
             _ if now >= self.next_check => {

@@ -124,18 +124,18 @@ impl Network {
     /// Tells the first in line that all others are as suitable.
     fn make_equal(&mut self) {
         let equals = self.nodes[1..].iter().map(|node| node.mac).collect();
-        self.nodes[0].claim.set_place(Place { equals, ..place(0) });
+        self.nodes[0].claim.set_place(Candidacy { equals, ..place(0) });
     }
 
     fn cut_off(&mut self, index: usize) {
         let node = &mut self.nodes[index];
         node.part = 1;
-        node.claim.set_place(Place { is_away: true, ..node.claim.place.clone() });
+        node.claim.set_place(Candidacy { is_away: true, ..node.claim.place.clone() });
     }
 }
 
-fn place(rank: Rank) -> Place {
-    Place { rank, ..Place::default() }
+fn place(rank: Rank) -> Candidacy {
+    Candidacy { rank, ..Candidacy::default() }
 }
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -204,8 +204,8 @@ fn the_address_leaves_an_evacuated_zone_at_once() {
     let mut network = Network::new(&[1, 2]);
     network.run(5 * SECOND);
     let evacuated = [network.nodes[0].mac].into();
-    network.nodes[0].claim.set_place(Place { is_away: true, ..place(1) });
-    network.nodes[1].claim.set_place(Place { evacuated, ..place(0) });
+    network.nodes[0].claim.set_place(Candidacy { is_away: true, ..place(1) });
+    network.nodes[1].claim.set_place(Candidacy { evacuated, ..place(0) });
     network.run(TICK);
     assert_eq!(network.holders(), [1]);
 }

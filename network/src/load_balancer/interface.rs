@@ -85,7 +85,7 @@ fn rules(addresses: &BTreeSet<IpAddr>) -> String {
             addresses.iter().filter(|address| address.is_ipv4() == is_ipv4).map(IpAddr::to_string).collect();
         if !listed.is_empty() {
             // Packets for a Service have another destination when they get here. Pings are answered. The node's own
-            // connections to such an address also come from it, so their answers must pass.
+            // connections to such an address also come from it, so their responses must pass.
             let rule = format!(
                 "add rule inet {TABLE} input ct direction original {version} daddr {{ {} }} meta l4proto",
                 listed.join(", ")

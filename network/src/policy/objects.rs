@@ -93,17 +93,17 @@ impl Policies {
         let api: Api<NetworkPolicy> = Api::namespaced(self.client.clone(), namespace);
         let mut failures = 0;
         while failures < QUESTIONS {
-            let answer = timeout(QUESTION_TIMEOUT, api.list_metadata(&ListParams::default())).await;
-            if let Ok(answer) = &answer
-                && answer.as_ref().err().is_none_or(is_unsupported)
+            let response = timeout(QUESTION_TIMEOUT, api.list_metadata(&ListParams::default())).await;
+            if let Ok(response) = &response
+                && response.as_ref().err().is_none_or(is_unsupported)
             {
-                self.was_refused.store(answer.is_err(), Ordering::Relaxed);
+                self.was_refused.store(response.is_err(), Ordering::Relaxed);
             }
             // An enforcer that has never got a list would let the pod wait until the masters are upgraded.
             if self.was_refused.load(Ordering::Relaxed) && !self.is_synced.load(Ordering::Relaxed) {
                 return Support::Missing;
             }
-            match answer {
+            match response {
                 Ok(Ok(current)) if current.iter().all(|policy| self.knows(policy)) => break,
                 Ok(Ok(_)) => sleep(CATCH_UP_PAUSE).await,
                 _ => {

@@ -1,4 +1,4 @@
-//! Sends ICMP echo requests and reads their answers (RFC 792, RFC 4443). Nothing here waits.
+//! Sends ICMP echo requests and reads their responses (RFC 792, RFC 4443). Nothing here waits.
 
 use std::{
     io::{self, IoSliceMut},
@@ -24,8 +24,8 @@ use trireme_primitives::clock::{Clock, SystemClock};
 /// room for those to living machines.
 const SEND_BUFFER_BYTES: usize = 4 << 20;
 /// More than the probes of one round have.
-const MAX_ANSWERS_PER_ROUND: usize = 1024;
-/// The longest IPv4 header, and an answer.
+const MAX_RESPONSES_PER_ROUND: usize = 1024;
+/// The longest IPv4 header, and a response.
 const MAX_PACKET_BYTES: usize = 60 + 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,29 +37,29 @@ pub enum Echo {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct EchoReply {
     pub from: IpAddr,
     /// `None` for a repeated request.
     pub round_trip: Option<Duration>,
 }
 
-/// Sends echo requests, and collects their answers.
+/// Sends echo requests, and collects their responses.
 pub trait Echoes: Send + Sync {
-    /// A request that cannot be sent gets no answer, which is all that the caller needs to know.
+    /// A request that cannot be sent gets no response, which is all that the caller needs to know.
     fn send(&self, to: IpAddr, echo: Echo);
 
-    /// The answers that have arrived since the last call.
-    fn take_answers(&self) -> Vec<Answer>;
+    /// The responses that have arrived since the last call.
+    fn take_responses(&self) -> Vec<EchoReply>;
 }
 
-/// A regular request carries its time, and the kernel notes when the answer arrives. So a busy agent measures no delay.
+/// A regular request carries its time, and the kernel notes when the response arrives. So a busy agent measures no delay.
 pub struct EchoSocket {
     socket: Socket,
     token: u32,
 }
 
 impl EchoSocket {
-    /// `token` takes the place of the identifier and the sequence number: any answer shows that its machine was there just now.
+    /// `token` takes the place of the identifier and the sequence number: any response shows that its machine was there just now.
     pub fn open(is_ipv4: bool, token: u32) -> io::Result<EchoSocket> {
         let (domain, protocol) = if is_ipv4 { (Domain::IPV4, Protocol::ICMPV4) } else { (Domain::IPV6, Protocol::ICMPV6) };
         let socket = Socket::new(domain, Type::RAW, Some(protocol))?;
@@ -74,7 +74,7 @@ impl EchoSocket {
         self.socket.bind(&SocketAddr::new(source, 0).into())
     }
 
-    fn receive(&self) -> Option<Answer> {
+    fn receive(&self) -> Option<EchoReply> {
         let mut packet = [0; MAX_PACKET_BYTES];
         let mut control = cmsg_space!(TimeVal);
         let mut buffers = [IoSliceMut::new(&mut packet)];
@@ -90,11 +90,11 @@ impl EchoSocket {
         let length = message.bytes;
         let sent_micros = packet.get(..length).and_then(<[u8]>::last_chunk).map(|bytes| i64::from_be_bytes(*bytes));
         let (Some(sent @ 1..), Some(arrived)) = (sent_micros, arrived_micros) else {
-            return Some(Answer { from, round_trip: None });
+            return Some(EchoReply { from, round_trip: None });
         };
         // The clock may have been set back meanwhile.
         let round_trip = Duration::from_micros(arrived.saturating_sub(sent).try_into().unwrap_or(0));
-        Some(Answer { from, round_trip: Some(round_trip) })
+        Some(EchoReply { from, round_trip: Some(round_trip) })
     }
 }
 
@@ -106,8 +106,8 @@ impl Echoes for EchoSocket {
         }
     }
 
-    fn take_answers(&self) -> Vec<Answer> {
-        std::iter::from_fn(|| self.receive()).take(MAX_ANSWERS_PER_ROUND).collect()
+    fn take_responses(&self) -> Vec<EchoReply> {
+        std::iter::from_fn(|| self.receive()).take(MAX_RESPONSES_PER_ROUND).collect()
     }
 }
 
@@ -127,7 +127,7 @@ fn request(is_ipv4: bool, token: u32, sent_micros: i64) -> [u8; 16] {
     request
 }
 
-/// A raw socket gets all ICMP packets of the machine. Without this filter, a flood of them would crowd out the answers.
+/// A raw socket gets all ICMP packets of the machine. Without this filter, a flood of them would crowd out the responses.
 fn only_answers(is_ipv4: bool, token: u32) -> [SockFilter; 7] {
     // Classic BPF, as in `linux/filter.h`.
     const SET_OFFSET: u16 = 0x01;
@@ -154,21 +154,21 @@ mod tests {
 
     #[test]
     #[ignore = "needs root"]
-    fn the_kernel_answers_and_each_socket_gets_only_its_own_answers() {
+    fn the_kernel_answers_and_each_socket_gets_only_its_own_responses() {
         for loopback in ["127.0.0.1", "::1"].map(|address| address.parse::<IpAddr>().unwrap()) {
             let [sender, other] = [0xffff_f7ff, 7].map(|token| EchoSocket::open(loopback.is_ipv4(), token).unwrap());
             for echo in [Echo::Regular, Echo::Repeated] {
                 sender.send(loopback, echo);
-                let answer = (0..500).find_map(|_| {
+                let response = (0..500).find_map(|_| {
                     std::thread::sleep(Duration::from_millis(10));
-                    sender.take_answers().pop()
+                    sender.take_responses().pop()
                 });
                 assert_eq!(
-                    answer.map(|answer| (answer.from, answer.round_trip.is_some())),
+                    response.map(|response| (response.from, response.round_trip.is_some())),
                     Some((loopback, echo == Echo::Regular))
                 );
             }
-            assert_eq!((sender.take_answers().len(), other.take_answers().len()), (0, 0));
+            assert_eq!((sender.take_responses().len(), other.take_responses().len()), (0, 0));
         }
     }
 }

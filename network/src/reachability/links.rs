@@ -1,4 +1,4 @@
-//! Turns the answers to probes into the loss and the delay on the way to each other zone. No I/O and no clock.
+//! Turns the responses to probes into the loss and the delay on the way to each other zone. No I/O and no clock.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -16,11 +16,12 @@ const MIN_LOSS_CHANGE_PERCENT: u32 = 5;
 const MIN_ROUND_TRIP_CHANGE_MILLIS: u32 = 5;
 /// How long this node's links count as bad after they last were: half a minute.
 const HOLD_ROUNDS: u32 = 150;
-/// Links that lose few packets can lose less than this in one window by chance. Such a loss counts only if it outlasts the window.
+/// Links that lose few packets can lose less than this in one window by chance. Such a loss counts only if it outlasts the
+/// window.
 const CLEAR_LOSS_PERCENT: u32 = 30;
 
-/// What has come back from one machine in the last rounds. An answer counts for the round in which it arrives, so a steady delay is no
-/// loss.
+/// What has come back from one machine in the last rounds. A response counts for the round in which it arrives, so a steady delay
+/// is no loss.
 #[derive(Debug, Default)]
 pub struct Window {
     /// The round-trip times of each round, oldest first.

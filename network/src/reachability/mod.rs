@@ -1,11 +1,12 @@
 //! Finds out within about a second, and without the masters, which machines and zones this node no longer reaches.
 //!
-//! The node sends echo requests to a few machines of each zone (`machines.rs`, `echo.rs`). Their kernels answer, so an agent that is
-//! busy or stopped is no lost machine. `observer.rs` draws the conclusions, and `steering.rs` turns them into the machines that
-//! Services and DNS avoid. The leader gets a report of each change (`reporter.rs`), with the loss and the delay between zones (`links.rs`).
+//! The node sends echo requests to a few machines of each zone (`machines.rs`, `echo.rs`). Their kernels answer, so an agent that
+//! is busy or stopped is no lost machine. `observer.rs` draws the conclusions, and `steering.rs` turns them into the machines
+//! that Services and DNS avoid. The leader gets a report of each change (`reporter.rs`), with the loss and the delay between
+//! zones (`links.rs`).
 //!
-//! - **Invariant**: time passes in rounds of probes, and answers are read before a round ends. So a node that was paused or starved
-//!   blames nobody for it.
+//! - **Invariant**: time passes in rounds of probes, and answers are read before a round ends. So a node that was paused or
+//!   starved blames nobody for it.
 
 mod crossing;
 mod echo;
@@ -32,7 +33,7 @@ use trireme_transport::tcp::TcpConnection;
 
 pub use self::{
     crossing::{crossing_counters, remove_crossing_rules},
-    echo::{Answer, Echo, Echoes},
+    echo::{Echo, EchoReply, Echoes},
     pod_path::unreachable_for_pods,
     reporter::write_report,
 };
@@ -96,8 +97,8 @@ async fn probe(
     let mut handshakes: JoinSet<Option<SocketAddr>> = JoinSet::new();
     loop {
         let known = machines.borrow_and_update().clone();
-        for answer in echoes.take_answers() {
-            observer.hear_echo(answer);
+        for response in echoes.take_responses() {
+            observer.hear_echo(response);
         }
         while let Some(ended) = handshakes.try_join_next() {
             if let Ok(Some(address)) = ended {
@@ -131,7 +132,8 @@ async fn probe(
     }
 }
 
-/// Opens a raw socket, and retries until that works. `token` is a random number, by which the socket knows the answers to its probes.
+/// Opens a raw socket, and retries until that works. `token` is a random number, by which the socket knows the responses to its
+/// probes.
 pub async fn open_socket(is_ipv4: bool, token: u32) -> impl Echoes {
     loop {
         match EchoSocket::open(is_ipv4, token) {

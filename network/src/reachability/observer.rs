@@ -1,4 +1,4 @@
-//! Decides which probes to send, and what their answers say about machines and zones. No I/O and no clock.
+//! Decides which probes to send, and what their responses say about machines and zones. No I/O and no clock.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -8,15 +8,15 @@ use std::{
 use trireme_placement::zones::Link;
 
 use super::{
-    echo::{Answer, Echo},
+    echo::{Echo, EchoReply},
     links::Window,
     machines::{Machine, Machines},
 };
 
-/// A machine is silent after this many rounds without an answer.
+/// A machine is silent after this many rounds without a response.
 const SILENT_AFTER_ROUNDS: u32 = 5;
-/// How many echo requests a machine gets in each round after it has missed one. With a tenth of all answers lost, a living machine
-/// then seems silent once in 10^13 rounds.
+/// How many echo requests a machine gets in each round after it has missed one. With a tenth of all answers lost, a living
+/// machine then seems silent once in 10^13 rounds.
 const ECHOES_IN_DOUBT: usize = 3;
 /// After this many rounds, a TCP handshake tells a firewall that drops echoes from a machine that is gone.
 const HANDSHAKE_AFTER_ROUNDS: u32 = 2;
@@ -35,7 +35,7 @@ enum Health {
 
 #[derive(Debug, Default)]
 struct Probed {
-    /// The rounds that have begun since its last answer.
+    /// The rounds that have begun since its last response.
     open_rounds: u32,
     has_answered: bool,
     has_shaken_hands: bool,
@@ -89,12 +89,12 @@ pub struct Observer {
 }
 
 impl Observer {
-    pub fn hear_echo(&mut self, answer: Answer) {
-        let Some(probed) = self.probed.get_mut(&answer.from) else { return };
+    pub fn hear_echo(&mut self, response: EchoReply) {
+        let Some(probed) = self.probed.get_mut(&response.from) else { return };
         probed.open_rounds = 0;
         probed.has_answered = true;
         probed.has_shaken_hands = false;
-        if let Some(round_trip) = answer.round_trip {
+        if let Some(round_trip) = response.round_trip {
             probed.window.add(round_trip);
         }
     }
@@ -106,7 +106,7 @@ impl Observer {
         }
     }
 
-    /// Ends a round, after all its answers were heard, and begins the next one.
+    /// Ends a round, after all its responses were heard, and begins the next one.
     pub fn next_round(&mut self, machines: &Machines) -> Round {
         let mut targets: Vec<&Machine> = Vec::new();
         for zone in machines.by_zone.keys() {
@@ -211,7 +211,7 @@ mod tests {
             let round = observer.next_round(machines);
             view = observer.view(machines);
             for (from, echo) in round.echoes.into_iter().filter(|(address, _)| echoes(name(*address))) {
-                observer.hear_echo(Answer { from, round_trip: (echo == Echo::Regular).then_some(Duration::from_millis(1)) });
+                observer.hear_echo(EchoReply { from, round_trip: (echo == Echo::Regular).then_some(Duration::from_millis(1)) });
             }
             for address in round.handshakes.into_iter().filter(|address| shakes_hands(name(address.ip()))) {
                 observer.hear_handshake(address.ip());
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_are_seen_within_seven_rounds_and_end_with_the_first_answer() {
+    fn faults_are_seen_within_seven_rounds_and_end_with_the_first_response() {
         type Case = (&'static [u8], fn(&str) -> bool, bool, &'static str);
         let cases: [Case; 7] = [
             (&[3, 3, 3], |name| name == "b1", false, "silent b1; zones ; blocked "),
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn an_hour_in_which_a_tenth_of_the_answers_is_lost_has_no_alarm() {
+    fn an_hour_in_which_a_tenth_of_the_responses_is_lost_has_no_alarm() {
         let machines = Machines::new(&cluster(&[3, 3, 3]), "a0");
         let mut observer = Observer::default();
         let mut random = SmallRng::seed_from_u64(1);

@@ -38,8 +38,8 @@ pub async fn unreachable_for_pods(
             socket.send(*node, Echo::Repeated);
         }
         sleep(ROUND).await;
-        for answer in socket.take_answers() {
-            silent.remove(&answer.from);
+        for response in socket.take_responses() {
+            silent.remove(&response.from);
         }
     }
     addresses::remove_for_probes(&netlink.handle).await?;

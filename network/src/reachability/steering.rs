@@ -1,7 +1,8 @@
 //! Decides which machines new connections avoid. No I/O and no clock.
 //!
-//! A machine that answers again may have lost its pods, or may be about to stop them, because they were replaced. So the side that
-//! was away stays avoided for as long as it was away, up to a limit. That side is this node's own zone if it reached no other one.
+//! A machine that answers again may have lost its pods, or may be about to stop them, because they were replaced. So the side
+//! that was away stays avoided for as long as it was away, up to a limit. That side is this node's own zone if it reached no
+//! other one.
 //!
 //! All nodes avoid an evacuated zone, with one exception: a node whose own links are bad avoids the other zones instead.
 
@@ -23,7 +24,7 @@ use crate::avoided::{Avoided, NodeSet};
 const MAX_RETURNING_ROUNDS: u32 = 50;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Place {
+enum FailureDomain {
     Zone(String),
     Machine(String),
 }
@@ -38,11 +39,11 @@ pub struct Warnings {
 #[derive(Debug, Default)]
 pub struct Steering {
     /// For how many more rounds each place would be avoided if it answered now.
-    remaining: BTreeMap<Place, u32>,
+    remaining: BTreeMap<FailureDomain, u32>,
     /// The same for this node's own zone.
     own_remaining: u32,
     /// The silent and the returning places of the last round.
-    places: [BTreeSet<Place>; 2],
+    places: [BTreeSet<FailureDomain>; 2],
     warnings: Warnings,
     machines: Arc<Machines>,
     avoided: Avoided,
@@ -51,8 +52,8 @@ pub struct Steering {
 impl Steering {
     /// Returns the machines to avoid, if they have changed.
     pub fn next_round(&mut self, view: &View, warnings: Warnings, machines: &Arc<Machines>) -> Option<Avoided> {
-        let zones = view.silent_zones.iter().cloned().map(Place::Zone);
-        let silent: BTreeSet<Place> = zones.chain(view.silent.iter().cloned().map(Place::Machine)).collect();
+        let zones = view.silent_zones.iter().cloned().map(FailureDomain::Zone);
+        let silent: BTreeSet<FailureDomain> = zones.chain(view.silent.iter().cloned().map(FailureDomain::Machine)).collect();
         // With two zones, neither can tell which of them is away.
         let other_zones = machines.by_zone.len().saturating_sub(1);
         let is_cut_off = other_zones >= 2 && view.silent_zones.len() == other_zones;
@@ -64,11 +65,11 @@ impl Steering {
             *rounds = count(*rounds, silent.contains(place));
             *rounds > 0
         });
-        let mut returning: BTreeSet<Place> = BTreeSet::new();
+        let mut returning: BTreeSet<FailureDomain> = BTreeSet::new();
         let is_returning = self.own_remaining > 0 && !is_cut_off;
         if is_returning {
             self.remaining.retain(|place, _| silent.contains(place));
-            returning.insert(Place::Zone(machines.own_zone.clone()));
+            returning.insert(FailureDomain::Zone(machines.own_zone.clone()));
         }
         returning.extend(self.remaining.keys().filter(|place| !silent.contains(place)).cloned());
 
@@ -84,7 +85,7 @@ impl Steering {
         let keeps_to_own_zone = warnings.are_own_links_bad || warnings.evacuation.as_ref().is_some_and(is_own_bad);
         let is_left =
             |zone: &&String| if keeps_to_own_zone { **zone != machines.own_zone } else { Some(*zone) == evacuated_zone.as_ref() };
-        let evacuated = nodes_in(&machines.by_zone.keys().filter(is_left).cloned().map(Place::Zone).collect(), machines);
+        let evacuated = nodes_in(&machines.by_zone.keys().filter(is_left).cloned().map(FailureDomain::Zone).collect(), machines);
         let is_away = self.own_remaining > 0 || warnings.are_own_links_bad;
         let avoided = Avoided { silent, returning, evacuated, evacuated_zone, keeps_to_own_zone, is_away, is_returning };
         self.warnings = warnings;
@@ -96,11 +97,11 @@ fn count(rounds: u32, is_away: bool) -> u32 {
     if is_away { (rounds + 1).min(MAX_RETURNING_ROUNDS) } else { rounds.saturating_sub(1) }
 }
 
-fn nodes_in(places: &BTreeSet<Place>, machines: &Machines) -> NodeSet {
+fn nodes_in(places: &BTreeSet<FailureDomain>, machines: &Machines) -> NodeSet {
     let is_in = |machine: &&Machine| {
         places.iter().any(|place| match place {
-            Place::Zone(zone) => *zone == machine.zone,
-            Place::Machine(name) => *name == machine.name,
+            FailureDomain::Zone(zone) => *zone == machine.zone,
+            FailureDomain::Machine(name) => *name == machine.name,
         })
     };
     let found = || machines.by_zone.values().flatten().filter(is_in);

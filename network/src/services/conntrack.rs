@@ -1,7 +1,7 @@
 //! Ends UDP flows to endpoints that no longer answer, and all flows to endpoints on silent machines.
 //!
-//! The kernel remembers the endpoint of a flow for as long as the client sends, because UDP has no connections that could end. So a
-//! client would send to a dead endpoint until it pauses. The same happens to clients that have sent before the Service had
+//! The kernel remembers the endpoint of a flow for as long as the client sends, because UDP has no connections that could end. So
+//! a client would send to a dead endpoint until it pauses. The same happens to clients that have sent before the Service had
 //! endpoints.
 
 use std::{
@@ -21,7 +21,7 @@ use nix::sys::{
 
 use super::{
     conntrack_message::{Flow, Reply, delete_request, dump_request, replies},
-    service_plan::{Answer, PortPlan, ServicePlan},
+    service_plan::{PortAction, PortPlan, ServicePlan},
 };
 use crate::{protocol::Protocol, ranges::RangeSet};
 
@@ -39,14 +39,15 @@ pub fn serving_endpoints(plan: &ServicePlan) -> impl Iterator<Item = (SocketAddr
     forwarded_udp(plan).map(|(address, port)| (address, port.serving_endpoints.clone()))
 }
 
-/// The UDP addresses of a plan that no longer applies. None of their flows may continue: another pod may get the endpoint's address.
+/// The UDP addresses of a plan that no longer applies. None of their flows may continue: another pod may get the endpoint's
+/// address.
 pub fn former_addresses(plan: &ServicePlan) -> impl Iterator<Item = (SocketAddr, BTreeSet<SocketAddr>)> {
     forwarded_udp(plan).map(|(address, _)| (address, BTreeSet::new()))
 }
 
 fn forwarded_udp(plan: &ServicePlan) -> impl Iterator<Item = (SocketAddr, &PortPlan)> {
     plan.ports.iter().filter(|port| port.protocol == Protocol::Udp).flat_map(|port| {
-        let forwarded = port.frontends.iter().filter(|frontend| frontend.from_inside != Answer::ThisNode);
+        let forwarded = port.frontends.iter().filter(|frontend| frontend.from_inside != PortAction::ThisNode);
         forwarded.map(move |frontend| (frontend.address, port))
     })
 }
@@ -78,8 +79,8 @@ pub fn may_have_spared_flows(plan: &ServicePlan, silent: &RangeSet) -> bool {
     plan.ports.iter().any(|port| port.cluster_endpoints.is_empty() || uses_silent(port, silent))
 }
 
-/// Ends the flows from these addresses to `silent` endpoints. A client's next packet then reaches a living endpoint, which completes a
-/// handshake and resets an older connection. Returns how many there were. Blocks the thread.
+/// Ends the flows from these addresses to `silent` endpoints. A client's next packet then reaches a living endpoint, which
+/// completes a handshake and resets an older connection. Returns how many there were. Blocks the thread.
 pub fn end_silent_flows(steered: &HashSet<(Protocol, SocketAddr)>, silent: &RangeSet) -> io::Result<usize> {
     let is_silent = |flow: &Flow| silent.contains(flow.answered_by.ip()) && steered.contains(&(flow.protocol, flow.destination));
     end_flows(steered.iter().map(|(_, address)| address.is_ipv4()).collect(), is_silent)

@@ -28,7 +28,7 @@ pub struct Flow {
     pub protocol: Protocol,
     /// Where the client sends to.
     pub destination: SocketAddr,
-    /// Where the answers come from: the endpoint.
+    /// Where the responses come from: the endpoint.
     pub answered_by: SocketAddr,
     /// The attributes that identify the flow, as the kernel has sent them.
     identity: Vec<u8>,

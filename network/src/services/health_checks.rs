@@ -1,5 +1,5 @@
-//! Tells load balancers outside the cluster whether this node has endpoints of a Service (`healthCheckNodePort`). The answers are
-//! those of kube-proxy. They are plain HTTP, because load balancers expect that, and contain nothing secret.
+//! Tells load balancers outside the cluster whether this node has endpoints of a Service (`healthCheckNodePort`). The responses
+//! are those of kube-proxy. They are plain HTTP, because load balancers expect that, and contain nothing secret.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -17,7 +17,7 @@ use super::{
     service_plan::HealthCheck,
 };
 
-/// What the answers depend on.
+/// What the responses depend on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Health {
     local_endpoints: usize,
@@ -43,7 +43,7 @@ impl HealthChecks {
         HealthChecks { servers: HashMap::new() }
     }
 
-    /// Opens and closes ports, and updates the answers. Returns the Services whose port cannot be opened.
+    /// Opens and closes ports, and updates the responses. Returns the Services whose port cannot be opened.
     pub async fn update(
         &mut self,
         wanted: &BTreeMap<String, HealthCheck>,
@@ -103,9 +103,9 @@ mod tests {
     async fn ask(port: u16) -> Option<String> {
         let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.ok()?;
         stream.write_all(b"GET /healthz HTTP/1.1\r\nHost: node\r\n\r\n").await.ok()?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.ok()?;
-        Some(answer)
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.ok()?;
+        Some(response)
     }
 
     #[tokio::test]
@@ -119,10 +119,10 @@ mod tests {
         drop(free);
         for (local_endpoints, is_current, status) in [(2, true, "200 OK"), (0, true, "503"), (2, false, "503")] {
             assert!(checks.update(&wanted(local_endpoints), &localhost, is_current).await.is_empty());
-            let answer = ask(port).await.unwrap();
-            assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{answer}");
-            assert!(answer.contains(&format!("x-load-balancing-endpoint-weight: {local_endpoints}\r\n")), "{answer}");
-            let body: serde_json::Value = serde_json::from_str(answer.split_once("\r\n\r\n").unwrap().1).unwrap();
+            let response = ask(port).await.unwrap();
+            assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{response}");
+            assert!(response.contains(&format!("x-load-balancing-endpoint-weight: {local_endpoints}\r\n")), "{response}");
+            let body: serde_json::Value = serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap();
             let service = json!({ "namespace": "shop", "name": "web" });
             assert_eq!(body, json!({ "service": service, "localEndpoints": local_endpoints, "serviceProxyHealthy": is_current }));
         }

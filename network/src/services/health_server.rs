@@ -51,12 +51,12 @@ pub async fn serve(
     for listener in listeners {
         let respond = respond.clone();
         let stop = stop.clone();
-        tokio::spawn(async move { drop(accept(listener, &stop, |stream, _| answer(stream, respond.clone())).await) });
+        tokio::spawn(async move { drop(accept(listener, &stop, |stream, _| serve_connection(stream, respond.clone())).await) });
     }
     Ok(stop.drop_guard())
 }
 
-async fn answer(stream: TcpConnection, respond: Arc<impl Fn(&str) -> Response>) {
+async fn serve_connection(stream: TcpConnection, respond: Arc<impl Fn(&str) -> Response>) {
     let Ok(_permit) = CONNECTIONS.try_acquire() else { return };
     let service =
         service_fn(move |request: Request<Incoming>| std::future::ready(Ok::<_, Infallible>(respond(request.uri().path()))));

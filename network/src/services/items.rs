@@ -10,7 +10,7 @@ use std::{
 use sha2::{Digest, Sha256};
 use trireme_primitives::ip_cidr::IpCidr;
 
-use super::service_plan::{Answer, Frontend, FrontendKind, PortPlan, ServicePlan, TrafficPolicy};
+use super::service_plan::{Frontend, FrontendKind, PortAction, PortPlan, ServicePlan, TrafficPolicy};
 use crate::protocol::Protocol;
 
 /// nftables allows 255 bytes.
@@ -49,15 +49,15 @@ pub enum Value {
 /// What the table says about an address and port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FrontendRules {
-    pub target: Target,
+    pub target: DnatTarget,
     /// For traffic from outside this node, if it differs. Then the endpoints see the client's address.
-    pub target_from_outside: Option<Target>,
+    pub target_from_outside: Option<DnatTarget>,
     pub hides_client: bool,
     pub allowed_clients: Vec<IpCidr>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Target {
+pub enum DnatTarget {
     /// One of these at random.
     OneOf(Arc<[SocketAddr]>),
     /// A chain that chooses.
@@ -87,14 +87,14 @@ pub fn items(service: &str, plan: &ServicePlan) -> BTreeMap<(Item, FrontendKind)
 
 /// Where the traffic of a port goes, for each traffic policy.
 struct Targets {
-    cluster: Target,
-    local: Target,
+    cluster: DnatTarget,
+    local: DnatTarget,
 }
 
 impl Targets {
     fn new(service: &str, port: &PortPlan, items: &mut BTreeMap<(Item, FrontendKind), Value>) -> Targets {
         let Some(seconds) = port.affinity_seconds else {
-            let one_of = |endpoints: &[SocketAddr]| Target::OneOf(endpoints.into());
+            let one_of = |endpoints: &[SocketAddr]| DnatTarget::OneOf(endpoints.into());
             return Targets { cluster: one_of(&port.cluster_endpoints), local: one_of(&port.local_endpoints) };
         };
         let mut affinity =
@@ -106,12 +106,12 @@ impl Targets {
     }
 
     fn frontend(&self, frontend: &Frontend) -> FrontendRules {
-        let target = |answer| match answer {
-            Answer::Endpoint(TrafficPolicy::Cluster) => self.cluster.clone(),
-            Answer::Endpoint(TrafficPolicy::Local) => self.local.clone(),
-            Answer::Refuse => Target::Refuse,
-            Answer::Drop => Target::Drop,
-            Answer::ThisNode => Target::ThisNode,
+        let target = |response| match response {
+            PortAction::Endpoint(TrafficPolicy::Cluster) => self.cluster.clone(),
+            PortAction::Endpoint(TrafficPolicy::Local) => self.local.clone(),
+            PortAction::Refuse => DnatTarget::Refuse,
+            PortAction::Drop => DnatTarget::Drop,
+            PortAction::ThisNode => DnatTarget::ThisNode,
         };
         FrontendRules {
             target: target(frontend.from_inside),
@@ -132,7 +132,7 @@ struct Affinity<'a> {
 }
 
 impl Affinity<'_> {
-    fn chain(&mut self, policy: &str, endpoints: &[SocketAddr]) -> Target {
+    fn chain(&mut self, policy: &str, endpoints: &[SocketAddr]) -> DnatTarget {
         let mut rules = Vec::new();
         let mut choices = String::new();
         for (index, endpoint) in endpoints.iter().enumerate() {
@@ -142,11 +142,11 @@ impl Affinity<'_> {
             let separator = if index == 0 { "" } else { ", " };
             let _ = write!(choices, "{separator}{index} : goto {chain}");
         }
-        let Some(first) = endpoints.first() else { return Target::Refuse };
+        let Some(first) = endpoints.first() else { return DnatTarget::Refuse };
         rules.push(format!("numgen random mod {} vmap {{ {choices} }}", endpoints.len()));
         let name = limited(format!("{policy}/{}", self.port_name));
         self.add(Item::Chain(Name { is_ipv4: first.is_ipv4(), name: name.clone() }), Value::Rules(rules));
-        Target::Chain(name)
+        DnatTarget::Chain(name)
     }
 
     /// The chain that leads to an endpoint, and the set of its clients.

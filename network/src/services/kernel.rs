@@ -189,7 +189,7 @@ mod tests {
     use super::*;
     use crate::{
         protocol::Protocol,
-        services::items::{FrontendRules, Target, Value},
+        services::items::{DnatTarget, FrontendRules, Value},
     };
 
     #[test]
@@ -198,7 +198,7 @@ mod tests {
         let left_behind = Name { is_ipv4: true, name: "one-of-1-tcp-endpoints".into() };
         kernel.note_unused(Script { unused_chains: [left_behind].into(), ..Script::default() });
 
-        let target = Target::OneOf(["10.0.0.2:80".parse().unwrap()].into());
+        let target = DnatTarget::OneOf(["10.0.0.2:80".parse().unwrap()].into());
         let rules = FrontendRules { target, target_from_outside: None, hides_client: false, allowed_clients: Vec::new() };
         let item = Item::Frontend(Protocol::Tcp, "10.96.0.1:80".parse().unwrap());
         let changes = [Change { item, before: None, after: Some(Value::Frontend(rules)) }];

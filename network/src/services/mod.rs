@@ -41,7 +41,7 @@ pub use self::{
     backends::{Backends, backends},
     kernel::remove_rules,
     planner::{Planner, ServicesConfig, Update},
-    service_plan::{Answer, Frontend, FrontendKind, HealthCheck, PortPlan, ServicePlan, TrafficPolicy, plan},
+    service_plan::{Frontend, FrontendKind, HealthCheck, PortAction, PortPlan, ServicePlan, TrafficPolicy, plan},
     this_node::ThisNode,
 };
 use self::{
@@ -59,7 +59,7 @@ pub const MIN_PAUSE: Duration = Duration::from_millis(200);
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// How often to check that no other program has deleted the rules.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// kube-proxy's. With the kernel's minute in CLOSE_WAIT, a client that has closed its sending side loses a late answer.
+/// kube-proxy's. With the kernel's minute in CLOSE_WAIT, a client that has closed its sending side loses a late response.
 const CONNTRACK_TIMEOUTS_SECONDS: [(&str, &str); 2] = [("established", "86400"), ("close_wait", "3600")];
 
 /// Keeps the rules up to date until `shutdown`. They stay after that.
@@ -101,7 +101,8 @@ async fn keep_rules(
 
 struct Services {
     planner: Planner,
-    /// Machines have become silent, or a Service has got its first living endpoint. The connections to the silent ones must still end.
+    /// Machines have become silent, or a Service has got its first living endpoint. The connections to the silent ones must still
+    /// end.
     has_flows_to_silent: bool,
     ruleset: Ruleset,
     kernel: Kernel,

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use trireme_controlloop::ObjectKey;
 
 use super::{
-    service_plan::{Answer, Frontend, PortPlan, ServicePlan, TrafficPolicy, plan},
+    service_plan::{Frontend, PortAction, PortPlan, ServicePlan, TrafficPolicy, plan},
     this_node::ThisNode,
 };
 use crate::avoided::{Avoided, NodeSet};
@@ -105,17 +105,17 @@ fn describe(plan: &ServicePlan) -> Vec<String> {
 }
 
 fn describe_frontend(port: &PortPlan, frontend: &Frontend) -> String {
-    let answer = |answer| match answer {
-        Answer::Endpoint(policy) => {
+    let response = |response| match response {
+        PortAction::Endpoint(policy) => {
             let endpoints = if policy == TrafficPolicy::Local { &port.local_endpoints } else { &port.cluster_endpoints };
             endpoints.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
         }
-        Answer::Refuse => "refused".to_owned(),
-        Answer::Drop => "dropped".to_owned(),
-        Answer::ThisNode => "this node".to_owned(),
+        PortAction::Refuse => "refused".to_owned(),
+        PortAction::Drop => "dropped".to_owned(),
+        PortAction::ThisNode => "this node".to_owned(),
     };
-    let inside = answer(frontend.from_inside);
-    let outside = answer(frontend.from_outside);
+    let inside = response(frontend.from_inside);
+    let outside = response(frontend.from_outside);
     let mut text = format!("{} {}: {inside}", port.protocol.name(), frontend.address);
     if outside != inside {
         write!(text, ", outside: {outside}").unwrap();

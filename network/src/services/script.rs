@@ -9,9 +9,9 @@
 //!
 //! Each protocol has a map of its own: `nft` 1.0 refuses new rules for an existing map whose values have a port of any protocol.
 //!
-//! So a Service consists of map entries only, which are cheap to change: 10,000 Services load in half a second. With a chain and an
-//! anonymous map for each Service, as in kube-proxy, they take 16 seconds. Only Services whose clients keep their endpoint have
-//! chains of their own.
+//! So a Service consists of map entries only, which are cheap to change: 10,000 Services load in half a second. With a chain and
+//! an anonymous map for each Service, as in kube-proxy, they take 16 seconds. Only Services whose clients keep their endpoint
+//! have chains of their own.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,7 +20,7 @@ use std::{
 };
 
 use super::{
-    items::{FrontendRules, Item, Name, Target, Value, version_keyword},
+    items::{DnatTarget, FrontendRules, Item, Name, Value, version_keyword},
     ruleset::Change,
     this_node::ThisNode,
 };
@@ -263,10 +263,10 @@ fn frontend_elements(protocol: Protocol, address: SocketAddr, rules: &FrontendRu
     };
     let allow = |range| Element::new(allowed, format!("{} . {} . {range}", address.ip(), address.port()));
     elements.extend(rules.allowed_clients.iter().map(allow));
-    let mut lead = |services: &'static str, map: &'static str, target: &Target| {
+    let mut lead = |services: &'static str, map: &'static str, target: &DnatTarget| {
         let mut choice = None;
         let verdict = match target {
-            Target::OneOf(addresses) if !addresses.is_empty() => {
+            DnatTarget::OneOf(addresses) if !addresses.is_empty() => {
                 elements.extend(addresses.iter().enumerate().map(|(index, endpoint)| Element {
                     value: format!("{} . {}", endpoint.ip(), endpoint.port()),
                     ..Element::new(map, format!("{} . {} . {index}", address.ip(), address.port()))
@@ -275,10 +275,10 @@ fn frontend_elements(protocol: Protocol, address: SocketAddr, rules: &FrontendRu
                 choice = Some(chosen);
                 format!("goto {}", chosen.chain())
             }
-            Target::Chain(name) => format!("goto {name}"),
-            Target::OneOf(_) | Target::Refuse => "goto refuse".to_owned(),
-            Target::Drop => "drop".to_owned(),
-            Target::ThisNode => "goto this-node".to_owned(),
+            DnatTarget::Chain(name) => format!("goto {name}"),
+            DnatTarget::OneOf(_) | DnatTarget::Refuse => "goto refuse".to_owned(),
+            DnatTarget::Drop => "drop".to_owned(),
+            DnatTarget::ThisNode => "goto this-node".to_owned(),
         };
         elements.push(Element { value: verdict, choice, ..Element::new(services, key.clone()) });
     };

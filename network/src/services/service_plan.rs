@@ -24,12 +24,13 @@ pub const OTHER_PROXY_LABEL: &str = "service.kubernetes.io/service-proxy-name";
 /// Counts if the field `loadBalancerSourceRanges` is empty.
 const SOURCE_RANGES_ANNOTATION: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
 const DEFAULT_AFFINITY_SECONDS: u32 = 10_800;
-/// How many combinations of addresses, ports and allowed clients from outside the cluster a Service may have. Its object has room for
-/// billions.
+/// How many combinations of addresses, ports and allowed clients from outside the cluster a Service may have. Its object has room
+/// for billions.
 const MAX_EXTERNAL_ENTRIES: usize = 100_000;
 /// How many combinations of addresses, ports and endpoints a Service may have. Beyond that, only a part of its endpoints is used.
 const MAX_ENDPOINT_ENTRIES: usize = 100_000;
-/// How many combinations of ports and endpoints can remember their clients. Each needs a set, and the kernel searches sets one by one.
+/// How many combinations of ports and endpoints can remember their clients. Each needs a set, and the kernel searches sets one by
+/// one.
 const MAX_AFFINITY_SETS: usize = 2_000;
 
 /// What this node does for one Service.
@@ -71,9 +72,9 @@ pub struct Frontend {
     pub address: SocketAddr,
     pub kind: FrontendKind,
     /// For traffic from pods and processes of this node.
-    pub from_inside: Answer,
+    pub from_inside: PortAction,
     /// For all other traffic.
-    pub from_outside: Answer,
+    pub from_outside: PortAction,
     /// Endpoints see this node's address instead of the client's, so that they answer through this node.
     pub hides_client: bool,
     /// The clients that may connect; empty for all. No range contains another one.
@@ -91,12 +92,12 @@ pub enum FrontendKind {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum PortAction {
     /// An endpoint for this policy, chosen at random.
     Endpoint(TrafficPolicy),
     /// No node has an endpoint: the client gets an error at once.
     Refuse,
-    /// Another node has endpoints, but this one has none: the client gets no answer.
+    /// Another node has endpoints, but this one has none: the client gets no response.
     Drop,
     /// A server on this node has the address itself.
     ThisNode,
@@ -160,8 +161,8 @@ fn limit_affinity(service: &Service, ports: &mut [PortPlan]) {
     }
 }
 
-/// The plan for a Service whose cluster IP belongs to a server on this node. Nothing is forwarded, but the address is taken: otherwise
-/// another Service could get its traffic with an external IP.
+/// The plan for a Service whose cluster IP belongs to a server on this node. Nothing is forwarded, but the address is taken:
+/// otherwise another Service could get its traffic with an external IP.
 fn answered_by_this_node(spec: &ServiceSpec) -> ServicePlan {
     let mut ports = Vec::new();
     for cluster_ip in cluster_ips(spec) {
@@ -169,8 +170,8 @@ fn answered_by_this_node(spec: &ServiceSpec) -> ServicePlan {
             let frontend = Frontend {
                 address: SocketAddr::new(cluster_ip, port_number(port.port)?),
                 kind: FrontendKind::ClusterIp,
-                from_inside: Answer::ThisNode,
-                from_outside: Answer::ThisNode,
+                from_inside: PortAction::ThisNode,
+                from_outside: PortAction::ThisNode,
                 hides_client: false,
                 allowed_clients: Vec::new(),
             };
@@ -297,18 +298,18 @@ fn plan_port(
     let cluster_endpoints = endpoints::for_cluster_policy(endpoints, node);
     let local_endpoints = endpoints::for_local_policy(endpoints);
     let has_endpoints = endpoints::any_usable(endpoints);
-    let answer = |policy| match policy {
-        _ if !has_endpoints => Answer::Refuse,
-        TrafficPolicy::Local if local_endpoints.is_empty() => Answer::Drop,
-        policy => Answer::Endpoint(policy),
+    let action = |policy| match policy {
+        _ if !has_endpoints => PortAction::Refuse,
+        TrafficPolicy::Local if local_endpoints.is_empty() => PortAction::Drop,
+        policy => PortAction::Endpoint(policy),
     };
 
     let internal_policy = TrafficPolicy::parse(spec.internal_traffic_policy.as_deref());
     let mut frontends = vec![Frontend {
         address: SocketAddr::new(cluster_ip, number),
         kind: FrontendKind::ClusterIp,
-        from_inside: answer(internal_policy),
-        from_outside: answer(internal_policy),
+        from_inside: action(internal_policy),
+        from_outside: action(internal_policy),
         hides_client: false,
         allowed_clients: Vec::new(),
     }];
@@ -318,8 +319,8 @@ fn plan_port(
             address: SocketAddr::new(*address, port),
             kind,
             // Traffic from this node is treated as if it had left the cluster and come back through any node.
-            from_inside: answer(TrafficPolicy::Cluster),
-            from_outside: answer(external.policy),
+            from_inside: action(TrafficPolicy::Cluster),
+            from_outside: action(external.policy),
             hides_client: external.policy == TrafficPolicy::Cluster,
             allowed_clients: if kind == FrontendKind::LoadBalancer { external.allowed_clients.clone() } else { Vec::new() },
         }));
@@ -334,7 +335,7 @@ fn plan_port(
         frontends
             .iter()
             .flat_map(|frontend| [frontend.from_inside, frontend.from_outside])
-            .any(|answer| answer == Answer::Endpoint(policy))
+            .any(|action| action == PortAction::Endpoint(policy))
     };
     let cluster_endpoints = if used(TrafficPolicy::Cluster) { cluster_endpoints } else { Vec::new() };
     let local_endpoints = if used(TrafficPolicy::Local) { local_endpoints } else { Vec::new() };

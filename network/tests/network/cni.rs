@@ -34,15 +34,15 @@ if [ -e "$folder/$name.$CNI_COMMAND.exit" ]; then exit 1; fi
 "#;
 
 struct Scripted {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     namespace: Namespace,
 }
 
 impl Scripted {
     fn new() -> Scripted {
-        let place = Scripted { folder: tempfile::tempdir().unwrap(), namespace: Namespace::create() };
-        for folder in ["conf", "bin"] {
-            fs::create_dir(place.folder.path().join(folder)).unwrap();
+        let place = Scripted { dir: tempfile::tempdir().unwrap(), namespace: Namespace::create() };
+        for dir in ["conf", "bin"] {
+            fs::create_dir(place.dir.path().join(dir)).unwrap();
         }
         for name in ["first", "second"] {
             place.write(&format!("bin/{name}"), SCRIPT);
@@ -61,7 +61,7 @@ impl Scripted {
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     fn write(&self, name: &str, text: &str) {
@@ -183,14 +183,14 @@ async fn a_plugin_that_hangs_is_killed_with_its_children() {
     let own_group = |stat: &str| stat.contains("(sleep)");
     let sleepers = fs::read_dir("/proc").unwrap().flatten().filter(|process| {
         let stat = fs::read_to_string(process.path().join("stat")).unwrap_or_default();
-        let folder = fs::read_to_string(process.path().join("environ")).unwrap_or_default();
-        own_group(&stat) && folder.contains(&place.folder.path().display().to_string())
+        let dir = fs::read_to_string(process.path().join("environ")).unwrap_or_default();
+        own_group(&stat) && dir.contains(&place.dir.path().display().to_string())
     });
     assert_eq!(sleepers.count(), 0);
 }
 
-fn files(folder: &Path) -> BTreeSet<String> {
-    let names = fs::read_dir(folder).into_iter().flatten().flatten();
+fn files(dir: &Path) -> BTreeSet<String> {
+    let names = fs::read_dir(dir).into_iter().flatten().flatten();
     names.map(|entry| entry.file_name().to_string_lossy().into_owned()).filter(|name| name.starts_with("10.")).collect()
 }
 
@@ -200,8 +200,8 @@ fn real_plugins_connect_real_pods() {
     assert!(plugins.join("bridge").exists(), "this test needs the package containernetworking-plugins");
     let (node, outside) = (Namespace::create(), Namespace::create());
     node.join("172.30.7.1/24", &outside, "172.30.7.2/24");
-    let folder = tempfile::tempdir().unwrap();
-    let (configurations, addresses) = (folder.path().join("conf"), folder.path().join("addresses"));
+    let dir = tempfile::tempdir().unwrap();
+    let (configurations, addresses) = (dir.path().join("conf"), dir.path().join("addresses"));
     fs::create_dir(&configurations).unwrap();
     let list = json!({ "cniVersion": "1.0.0", "name": "test", "plugins": [
         { "type": "bridge", "bridge": "cni0", "isGateway": true, "hairpinMode": true,
@@ -210,7 +210,7 @@ fn real_plugins_connect_real_pods() {
     ] });
     fs::write(configurations.join("10-test.conflist"), list.to_string()).unwrap();
     let given = addresses.join("test");
-    let state = folder.path().join("state");
+    let state = dir.path().join("state");
     let open = move || Arc::new(CniNetwork::open(CniConfig::new(configurations.clone(), state.clone())).unwrap());
 
     let fixture = RuntimeFixture::with_network(open());
@@ -230,15 +230,15 @@ fn real_plugins_connect_real_pods() {
         assert_eq!(files(&given), BTreeSet::from([own.to_string()]));
         assert_eq!(wait_for_own_address(&format!("{own}:8080")).await, "10.77.0.1", "the node is the gateway");
         let itself = words(&["wget", "-q", "-O", "-", "http://127.0.0.1:8080/cgi-bin/who"]);
-        let answer = runtime.run_command(&id, &itself, Duration::from_secs(10)).await.unwrap();
-        assert_eq!(answer.exit_code, 0, "the loopback interface is up");
+        let response = runtime.run_command(&id, &itself, Duration::from_secs(10)).await.unwrap();
+        assert_eq!(response.exit_code, 0, "the loopback interface is up");
 
         let client_config = fixture.sandbox("client");
         let client = runtime.run_sandbox(&client_config).await.unwrap();
         let client_id = start(&runtime, &client, &client_config, &container("main", "sleep 1000")).await;
         let ask = words(&["wget", "-q", "-O", "-", &format!("http://{own}:8080/cgi-bin/who")]);
-        let answer = runtime.run_command(&client_id, &ask, Duration::from_secs(20)).await.unwrap();
-        assert!(String::from_utf8_lossy(&answer.stdout).contains("10.77.0."), "{answer:?}");
+        let response = runtime.run_command(&client_id, &ask, Duration::from_secs(20)).await.unwrap();
+        assert!(String::from_utf8_lossy(&response.stdout).contains("10.77.0."), "{response:?}");
         runtime.remove_sandbox(&client).await.unwrap();
         assert_eq!(files(&given), BTreeSet::from([own.to_string()]), "the address is free again");
         drop(runtime);

@@ -1,5 +1,5 @@
-//! Nodes take turns in answering for an address. Each node is a network namespace on this machine, and all are connected by a bridge
-//! in another one. Needs root, iproute2 and nftables.
+//! Nodes take turns in answering for an address. Each node is a network namespace on this machine, and all are connected by a
+//! bridge in another one. Needs root, iproute2 and nftables.
 
 use std::{
     collections::BTreeMap,
@@ -12,7 +12,7 @@ use std::{
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use trireme_containers::testing::namespace::{Namespace, ip};
-use trireme_network::load_balancer::{Place, Rank, announce};
+use trireme_network::load_balancer::{Candidacy, Rank, announce};
 use trireme_primitives::ip_cidr::IpCidr;
 
 use crate::support::{output, switch};
@@ -25,7 +25,7 @@ const ADDRESSES: [IpAddr; 2] = [IPV4, IPV6];
 struct Node {
     machine: Namespace,
     number: u8,
-    ranks: watch::Sender<Option<BTreeMap<IpAddr, Place>>>,
+    ranks: watch::Sender<Option<BTreeMap<IpAddr, Candidacy>>>,
     stop: CancellationToken,
     agent: Option<thread::JoinHandle<()>>,
 }
@@ -67,7 +67,8 @@ impl Node {
     }
 
     fn set_rank(&self, rank: Rank) {
-        self.ranks.send_replace(Some(BTreeMap::from(ADDRESSES.map(|address| (address, Place { rank, ..Place::default() })))));
+        self.ranks
+            .send_replace(Some(BTreeMap::from(ADDRESSES.map(|address| (address, Candidacy { rank, ..Candidacy::default() })))));
     }
 }
 
@@ -92,8 +93,8 @@ fn ask() -> [Option<u8>; 2] {
 fn ask_at(address: IpAddr) -> Option<u8> {
     let mut connection = TcpStream::connect_timeout(&SocketAddr::new(address, 80), Duration::from_millis(50)).ok()?;
     connection.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
-    let mut answer = [0];
-    connection.read_exact(&mut answer).ok().map(|()| answer[0])
+    let mut response = [0];
+    connection.read_exact(&mut response).ok().map(|()| response[0])
 }
 
 /// Asks until `node` answers. Returns how long that took.

@@ -21,8 +21,8 @@ use crate::{
             AllocateRequest, ContainerAllocateRequest, ContainerAllocateResponse, ContainerPreferredAllocationRequest,
             PreStartContainerRequest, PreferredAllocationRequest,
         },
-        error::{DriverError, answer_of},
-        folder::host_path,
+        dir::host_path,
+        error::{DriverError, response_of},
         locks::NamedLocks,
     },
     pod::model::{self, Role},
@@ -132,10 +132,10 @@ impl Allocator<'_> {
         let request = AllocateRequest {
             container_requests: vec![ContainerAllocateRequest { devices_ids: allocation.ids.iter().cloned().collect() }],
         };
-        let answer = answer_of(&want.resource, "Allocate", CALL_TIMEOUT, plugin.client.clone().allocate(request)).await?;
+        let response = response_of(&want.resource, "Allocate", CALL_TIMEOUT, plugin.client.clone().allocate(request)).await?;
         let no_container =
             || DriverError::Refused(format!("Allocate of driver {} returned no container response", want.resource));
-        allocation.edits = Some(edits(answer.container_responses.into_iter().next().ok_or_else(no_container)?, self.data_dir));
+        allocation.edits = Some(edits(response.container_responses.into_iter().next().ok_or_else(no_container)?, self.data_dir));
         allocation.needs_pre_start = plugin.options.pre_start_required;
         allocation.is_current = true;
         Ok(save(allocation).await?)
@@ -174,9 +174,9 @@ impl Allocator<'_> {
             }],
         };
         let mut client = plugin.client.clone();
-        let answer =
-            answer_of(resource, "GetPreferredAllocation", CALL_TIMEOUT, client.get_preferred_allocation(request)).await?;
-        Ok(choose(&found, &answer.container_responses.into_iter().next().unwrap_or_default().device_i_ds, *count))
+        let response =
+            response_of(resource, "GetPreferredAllocation", CALL_TIMEOUT, client.get_preferred_allocation(request)).await?;
+        Ok(choose(&found, &response.container_responses.into_iter().next().unwrap_or_default().device_i_ds, *count))
     }
 }
 
@@ -190,15 +190,15 @@ pub async fn pre_start(plugins: &DevicePlugins, allocation: &Allocation) -> Resu
     if allocation.needs_pre_start {
         let plugin = plugin_of(plugins, &allocation.resource)?;
         let request = PreStartContainerRequest { devices_ids: allocation.ids.iter().cloned().collect() };
-        answer_of(&allocation.resource, "PreStartContainer", CALL_TIMEOUT, plugin.client.clone().pre_start_container(request))
+        response_of(&allocation.resource, "PreStartContainer", CALL_TIMEOUT, plugin.client.clone().pre_start_container(request))
             .await?;
     }
     Ok(())
 }
 
-fn edits(answer: ContainerAllocateResponse, data_dir: &Path) -> ContainerEdits {
-    let mut edits = ContainerEdits { environment: answer.envs, annotations: answer.annotations, ..ContainerEdits::default() };
-    for mount in answer.mounts {
+fn edits(response: ContainerAllocateResponse, data_dir: &Path) -> ContainerEdits {
+    let mut edits = ContainerEdits { environment: response.envs, annotations: response.annotations, ..ContainerEdits::default() };
+    for mount in response.mounts {
         edits.mounts.push(Mount {
             host_path: host_path(data_dir, Path::new(&mount.host_path)),
             container_path: Path::new("/").join(mount.container_path),
@@ -206,7 +206,7 @@ fn edits(answer: ContainerAllocateResponse, data_dir: &Path) -> ContainerEdits {
             ..Mount::default()
         });
     }
-    for device in answer.devices {
+    for device in response.devices {
         // As in containerd, a device without a path in the container keeps its own.
         let container_path = if device.container_path.is_empty() { &device.host_path } else { &device.container_path };
         edits.host_devices.push(HostDevice {
@@ -215,7 +215,7 @@ fn edits(answer: ContainerAllocateResponse, data_dir: &Path) -> ContainerEdits {
             permissions: device.permissions,
         });
     }
-    edits.cdi_devices = answer.cdi_devices.into_iter().map(|device| device.name).collect();
+    edits.cdi_devices = response.cdi_devices.into_iter().map(|device| device.name).collect();
     edits
 }
 
@@ -231,9 +231,9 @@ mod tests {
 
     #[test]
     fn a_device_without_a_container_path_keeps_its_path() {
-        let mut answer = ContainerAllocateResponse { devices: vec![Default::default()], ..Default::default() };
-        answer.devices[0].host_path = "/dev/fuse".to_owned();
-        assert_eq!(edits(answer, Path::new("/data")).host_devices[0].container_path, Path::new("/dev/fuse"));
+        let mut response = ContainerAllocateResponse { devices: vec![Default::default()], ..Default::default() };
+        response.devices[0].host_path = "/dev/fuse".to_owned();
+        assert_eq!(edits(response, Path::new("/data")).host_devices[0].container_path, Path::new("/dev/fuse"));
     }
 
     #[test]

@@ -27,7 +27,7 @@ use tonic_prost::ProstCodec;
 use crate::drivers::{
     api::dra_health::{HealthStatus, NodeWatchResourcesRequest, dra_resource_health_client::DraResourceHealthClient},
     discovery::{Introduction, Registrar, Registration},
-    error::{DriverError, answer_of, from_api, shortened},
+    error::{DriverError, from_api, response_of, shortened},
     host::DriverHost,
     socket,
     table::{DriverTable, Listed},
@@ -77,7 +77,7 @@ impl ClaimDriver {
             client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
             client.unary(Request::new(request), path, ProstCodec::<Q, A>::default()).await
         };
-        answer_of(&self.name, method, CALL_TIMEOUT, calling).await
+        response_of(&self.name, method, CALL_TIMEOUT, calling).await
     }
 }
 

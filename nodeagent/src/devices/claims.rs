@@ -1,4 +1,5 @@
-//! Has drivers prepare the ResourceClaims of a pod. A claim that pods share is prepared for the first, and unprepared after the last.
+//! Has drivers prepare the ResourceClaims of a pod. A claim that pods share is prepared for the first, and unprepared after the
+//! last.
 
 use std::collections::BTreeSet;
 
@@ -92,8 +93,8 @@ impl Preparer<'_> {
         let driver = self.drivers.get(&claim.driver).await?;
         self.save(claim.clone()).await?;
         let request = NodePrepareResourcesRequest { claims: vec![reference(&claim)] };
-        let mut answer: NodePrepareResourcesResponse = driver.call(PREPARE, request).await?;
-        let result = answer.claims.remove(&claim.uid);
+        let mut response: NodePrepareResourcesResponse = driver.call(PREPARE, request).await?;
+        let result = response.claims.remove(&claim.uid);
         check(PREPARE, &claim, result.as_ref().map(|result| result.error.as_str()))?;
         let devices = result.unwrap_or_default().devices.into_iter().map(claimed_device).collect();
         self.save(PreparedClaim { devices: Some(devices), is_current: true, ..claim }).await
@@ -107,8 +108,8 @@ impl Preparer<'_> {
             // The next pod must not take a claim for prepared that is half unprepared.
             self.save(PreparedClaim { is_current: false, ..claim.clone() }).await?;
             let request = NodeUnprepareResourcesRequest { claims: vec![reference(&claim)] };
-            let answer: NodeUnprepareResourcesResponse = driver.call(UNPREPARE, request).await?;
-            check(UNPREPARE, &claim, answer.claims.get(&claim.uid).map(|result| result.error.as_str()))?;
+            let response: NodeUnprepareResourcesResponse = driver.call(UNPREPARE, request).await?;
+            check(UNPREPARE, &claim, response.claims.get(&claim.uid).map(|result| result.error.as_str()))?;
         }
         Ok(self.records.change(self.pod_uid, |record| record.claims.retain(|other| !other.is_same(&claim))).await?)
     }
@@ -126,7 +127,7 @@ fn reference(claim: &PreparedClaim) -> Claim {
     Claim { namespace: claim.namespace.clone(), uid: claim.uid.clone(), name: claim.name.clone() }
 }
 
-/// `error` is `None` if the answer does not have the claim.
+/// `error` is `None` if the response does not have the claim.
 fn check(call: &str, claim: &PreparedClaim, error: Option<&str>) -> Result<(), DriverError> {
     let PreparedClaim { name, driver, .. } = claim;
     match error {

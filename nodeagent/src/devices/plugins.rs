@@ -25,9 +25,9 @@ use crate::drivers::{
         device_plugin_client::DevicePluginClient,
         registration_server::{self, RegistrationServer},
     },
+    dir::{AGENT_SOCKET, DEVICE_PLUGINS},
     discovery::{Introduction, Registrar, Registration},
-    error::{DriverError, answer_of, shortened},
-    folder::{AGENT_SOCKET, DEVICE_PLUGINS},
+    error::{DriverError, response_of, shortened},
     host::DriverHost,
     socket::{self, TimedChannel},
 };
@@ -99,12 +99,12 @@ impl DevicePlugins {
     /// # Errors
     /// If the socket cannot be created.
     pub async fn serve(self: &Arc<Self>) -> io::Result<()> {
-        let folder = self.host.data_dir.join(DEVICE_PLUGINS);
+        let dir = self.host.data_dir.join(DEVICE_PLUGINS);
         // A plug-in registers again when it sees that its socket is gone.
-        for entry in fs::read_dir(&folder)?.flatten().filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_socket())) {
+        for entry in fs::read_dir(&dir)?.flatten().filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_socket())) {
             fs::remove_file(entry.path())?;
         }
-        let path = folder.join(AGENT_SOCKET);
+        let path = dir.join(AGENT_SOCKET);
         let service = RegistrationServer::new(Desk(Arc::clone(self)));
         let forget_absent = async {
             sleep(RESTART_GRACE).await;
@@ -189,7 +189,8 @@ impl Connection {
         let name = &self.name;
         let channel = socket::channel(endpoint);
         let mut client = DevicePluginClient::new(socket::with_time_limit(channel.clone(), CALL_TIMEOUT));
-        let options = answer_of(name, "GetDevicePluginOptions", CALL_TIMEOUT, client.get_device_plugin_options(Empty {})).await?;
+        let options =
+            response_of(name, "GetDevicePluginOptions", CALL_TIMEOUT, client.get_device_plugin_options(Empty {})).await?;
         let plugin = Arc::new(Plugin { client, options });
         tracing::info!(resource = name, socket = %endpoint.display(), "connected to a device plugin");
         let broken = |status: Status| DriverError::Uncertain(format!("ListAndWatch failed: {}", shortened(status.message())));

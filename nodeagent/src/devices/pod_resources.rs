@@ -19,7 +19,7 @@ use crate::{
             ListPodResourcesResponse, NumaNode, PodResources, TopologyInfo,
             pod_resources_lister_server::{PodResourcesLister, PodResourcesListerServer},
         },
-        folder::{AGENT_SOCKET, POD_RESOURCES},
+        dir::{AGENT_SOCKET, POD_RESOURCES},
         socket,
     },
     pod::{

@@ -1,4 +1,4 @@
-//! Which pod has which devices. Each pod's part is a file in its folder, so it survives a restart of the agent or the machine.
+//! Which pod has which devices. Each pod's part is a file in its directory, so it survives a restart of the agent or the machine.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -114,14 +114,14 @@ impl DeviceRecords {
         let _writing = self.writing.lock().await;
         let mut record = self.of_pod(uid).unwrap_or_default();
         change(&mut record);
-        let folder = pod_directory(&self.data_dir, uid);
+        let dir = pod_directory(&self.data_dir, uid);
         if record.allocations.is_empty() && record.claims.is_empty() {
-            blocking(move || remove_tree(&folder.join(FILE))).await?;
+            blocking(move || remove_tree(&dir.join(FILE))).await?;
             self.all().remove(uid);
             return Ok(());
         }
         let bytes = serde_json::to_vec(&record)?;
-        blocking(move || fs::create_dir_all(&folder).and_then(|()| write_atomically(&folder.join(FILE), &bytes))).await?;
+        blocking(move || fs::create_dir_all(&dir).and_then(|()| write_atomically(&dir.join(FILE), &bytes))).await?;
         self.all().insert(uid.to_owned(), record);
         Ok(())
     }

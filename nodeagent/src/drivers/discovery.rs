@@ -16,15 +16,15 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     api::registration::{InfoRequest, PluginInfo, RegistrationStatus, registration_client::RegistrationClient},
-    error::{DriverError, answer_of, shortened},
-    folder::{self, DriverView},
+    dir::{self, DriverView},
+    error::{DriverError, response_of, shortened},
     socket,
 };
 
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
-/// Of each folder, only this many entries are looked at.
+/// Of each directory, only this many entries are looked at.
 const MAX_ENTRIES: usize = 256;
 const MAX_DEPTH: usize = 2;
 
@@ -60,7 +60,7 @@ struct SocketFile {
 pub async fn run(data_dir: &Path, registrars: Arc<[Arc<dyn Registrar>]>) {
     let mut tasks: BTreeMap<SocketFile, AbortOnDropHandle<()>> = BTreeMap::new();
     loop {
-        let sockets = sockets_in(&data_dir.join(folder::REGISTRY), MAX_DEPTH);
+        let sockets = sockets_in(&data_dir.join(dir::REGISTRY), MAX_DEPTH);
         tasks.retain(|known, _| sockets.contains(known));
         for socket in sockets {
             tasks.entry(socket).or_insert_with_key(|socket| {
@@ -72,9 +72,9 @@ pub async fn run(data_dir: &Path, registrars: Arc<[Arc<dyn Registrar>]>) {
     }
 }
 
-fn sockets_in(folder: &Path, depth: usize) -> Vec<SocketFile> {
+fn sockets_in(dir: &Path, depth: usize) -> Vec<SocketFile> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten().take(MAX_ENTRIES) {
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten().take(MAX_ENTRIES) {
         let is_hidden = entry.file_name().as_encoded_bytes().starts_with(b".");
         match entry.metadata() {
             _ if is_hidden => {}
@@ -108,7 +108,7 @@ async fn keep_registered(data_dir: PathBuf, socket: PathBuf, registrars: Arc<[Ar
 async fn register(data_dir: &Path, socket: &Path, registrars: &[Arc<dyn Registrar>]) -> Result<Registration, DriverError> {
     let mut client = RegistrationClient::new(socket::with_time_limit(socket::channel(socket), CALL_TIMEOUT));
     let file_name = socket.file_name().unwrap_or_default().to_string_lossy();
-    let info = answer_of(&file_name, "GetInfo", CALL_TIMEOUT, client.get_info(InfoRequest {})).await?;
+    let info = response_of(&file_name, "GetInfo", CALL_TIMEOUT, client.get_info(InfoRequest {})).await?;
     let registered = match registrars.iter().find(|registrar| registrar.driver_type() == info.r#type) {
         Some(registrar) => Arc::clone(registrar).register(introduction(data_dir, socket, info)).await,
         None => Err(DriverError::Refused(format!("there are no drivers of type {:?}", shortened(&info.r#type)))),
@@ -116,7 +116,7 @@ async fn register(data_dir: &Path, socket: &Path, registrars: &[Arc<dyn Registra
     let error = registered.as_ref().err().map(ToString::to_string).unwrap_or_default();
     let status = RegistrationStatus { plugin_registered: registered.is_ok(), error };
     let notified =
-        answer_of(&file_name, "NotifyRegistrationStatus", CALL_TIMEOUT, client.notify_registration_status(status)).await;
+        response_of(&file_name, "NotifyRegistrationStatus", CALL_TIMEOUT, client.notify_registration_status(status)).await;
     registered.and_then(|registration| notified.map(|_| registration))
 }
 
@@ -124,7 +124,7 @@ fn introduction(data_dir: &Path, socket: &Path, info: PluginInfo) -> Introductio
     let endpoint = info.endpoint.strip_prefix("unix://").unwrap_or(&info.endpoint);
     let endpoint = if endpoint.is_empty() { socket } else { Path::new(endpoint) };
     Introduction {
-        endpoint: folder::host_path(data_dir, endpoint),
+        endpoint: dir::host_path(data_dir, endpoint),
         view: DriverView::new(data_dir, endpoint),
         name: shortened(&info.name),
         versions: info.supported_versions,

@@ -61,11 +61,11 @@ pub fn shortened(text: &str) -> String {
     format!("{}...", &text[..text.floor_char_boundary(MAX_MESSAGE_BYTES - 3)])
 }
 
-/// Waits for the answer of a driver.
+/// Waits for the response of a driver.
 ///
 /// # Errors
 /// With the names of the driver and of the call.
-pub async fn answer_of<T>(
+pub async fn response_of<T>(
     driver: &str,
     call: &'static str,
     timeout: Duration,
@@ -83,13 +83,13 @@ pub async fn answer_of<T>(
     Err(DriverError::Call { driver: driver.to_owned(), call, code, message: shortened(status.message()) })
 }
 
-/// Waits for the answer of the API server. `action` completes "failed to".
+/// Waits for the response of the API server. `action` completes "failed to".
 ///
 /// # Errors
 /// [`DriverError::Refused`].
 pub async fn from_api<T>(action: &str, response: impl Future<Output = kube::Result<T>>) -> Result<T, DriverError> {
     let cause = match tokio::time::timeout(REQUEST_TIMEOUT, Box::pin(response)).await {
-        Ok(Ok(answer)) => return Ok(answer),
+        Ok(Ok(reply)) => return Ok(reply),
         Ok(Err(error)) => message(&error),
         Err(_) => "the API server did not respond in time".to_owned(),
     };
@@ -101,9 +101,9 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_call_without_an_answer_may_have_had_its_effect() {
+    async fn a_call_without_an_response_may_have_had_its_effect() {
         let silence = std::future::pending::<Result<Response<()>, Status>>();
-        let error = answer_of("disks", "NodeStageVolume", Duration::from_secs(120), silence).await.unwrap_err();
+        let error = response_of("disks", "NodeStageVolume", Duration::from_secs(120), silence).await.unwrap_err();
         let expected =
             "NodeStageVolume of driver disks failed: rpc error: code = DeadlineExceeded desc = no response within 120 s";
         assert_eq!((error.to_string().as_str(), error.is_final()), (expected, false));

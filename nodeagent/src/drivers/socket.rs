@@ -1,4 +1,5 @@
-//! gRPC over Unix sockets. The address of a socket has room for 107 bytes, so a socket is reached through a descriptor of its folder.
+//! gRPC over Unix sockets. The address of a socket has room for 107 bytes, so a socket is reached through a descriptor of its
+//! directory.
 
 use std::{
     convert::Infallible,
@@ -53,17 +54,17 @@ pub fn with_time_limit(channel: Channel, limit: Duration) -> TimedChannel {
 
 /// A short path to the socket. It is valid while the file is open.
 fn short_path(socket: &Path) -> io::Result<(File, PathBuf)> {
-    let (folder, name) = socket.parent().zip(socket.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
+    let (dir, name) = socket.parent().zip(socket.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
     // With the slash, the call fails for a pipe instead of waiting for its writer.
-    let folder = File::open(folder.join(""))?;
-    let path = descriptor(&folder).join(name);
-    Ok((folder, path))
+    let dir = File::open(dir.join(""))?;
+    let path = descriptor(&dir).join(name);
+    Ok((dir, path))
 }
 
 /// # Errors
 /// If nobody listens.
 pub async fn connect(socket: &Path) -> io::Result<UnixStream> {
-    let (_folder, path) = short_path(socket)?;
+    let (_dir, path) = short_path(socket)?;
     UnixStream::connect(path).await
 }
 
@@ -80,10 +81,10 @@ pub fn channel(socket: &Path) -> Channel {
 /// Replaces the socket of an earlier process.
 ///
 /// # Errors
-/// If the folder is missing or cannot be written.
+/// If the directory is missing or cannot be written.
 pub fn listen(socket: &Path) -> io::Result<UnixListener> {
     remove_tree(socket)?;
-    let (_folder, path) = short_path(socket)?;
+    let (_dir, path) = short_path(socket)?;
     UnixListener::bind(path)
 }
 

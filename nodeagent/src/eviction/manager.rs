@@ -29,7 +29,7 @@ use crate::{
     },
     context::AgentContext,
     housekeeping::images,
-    log::folders::folder_name,
+    log::dirs::dir_name,
     pod::{ledger::Ending, model},
     stats::{
         sample::{Detail, Sample},
@@ -214,7 +214,7 @@ async fn evict(agent: &AgentContext, pod: &Pod, ending: Ending) {
         return;
     }
     let has_volumes =
-        || agent.config.data_dir.as_deref().is_some_and(|folder| volume::record::directory(folder, &identity.uid).exists());
+        || agent.config.data_dir.as_deref().is_some_and(|dir| volume::record::directory(dir, &identity.uid).exists());
     // The containers hold the exit codes until the API has them.
     let is_reported = || agent.pods.read().get(&identity.uid).is_none_or(|pod| model::has_ended(pod));
     let deadline = Instant::now() + CLEANUP_TIMEOUT;
@@ -241,7 +241,7 @@ async fn remove_containers_and_logs(agent: &AgentContext, pod: &PodIdentity) {
 
 fn remove_files(agent: &AgentContext, pod: &PodIdentity) -> io::Result<()> {
     let (Some(logs), Some(data_dir)) = (&agent.logs, &agent.config.data_dir) else { return Ok(()) };
-    logs.remove_pod(&folder_name(pod))?;
-    let folder = volume::pod_directory(data_dir, &pod.uid);
-    [volume::HOSTS_FILE, volume::TERMINATION_LOGS].iter().try_for_each(|name| remove_tree(&folder.join(name)))
+    logs.remove_pod(&dir_name(pod))?;
+    let dir = volume::pod_directory(data_dir, &pod.uid);
+    [volume::HOSTS_FILE, volume::TERMINATION_LOGS].iter().try_for_each(|name| remove_tree(&dir.join(name)))
 }

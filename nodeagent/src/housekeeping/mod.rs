@@ -24,7 +24,7 @@ const ORPHAN_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Cleans until `shutdown`.
 pub async fn run(agent: Arc<AgentContext>, shutdown: CancellationToken) {
-    // Only hollow agents have no data folder. They write no logs, and their runtime has no old sandboxes at the start.
+    // Only hollow agents have no data directory. They write no logs, and their runtime has no old sandboxes at the start.
     let Some(data_dir) = agent.config.data_dir.clone() else { return };
     // By uid. A driver can take minutes, so each pod has a task.
     let mut removals: HashMap<String, AbortOnDropHandle<()>> = HashMap::new();
@@ -43,7 +43,7 @@ pub async fn run(agent: Arc<AgentContext>, shutdown: CancellationToken) {
             if let Err(error) = remove_orphaned_sandboxes(&agent).await {
                 // Their containers may still use volumes and devices.
                 tracing::warn!(%error, "failed to remove sandboxes without a pod; retrying later");
-            } else if let Err(error) = remove_orphaned_folders(&agent, &data_dir, &mut removals) {
+            } else if let Err(error) = remove_orphaned_dirs(&agent, &data_dir, &mut removals) {
                 tracing::warn!(%error, "failed to remove orphaned pod directories; retrying later");
             }
         }
@@ -77,7 +77,7 @@ async fn remove_orphaned_sandboxes(agent: &AgentContext) -> Result<(), RuntimeEr
 }
 
 /// Removes the volumes and logs of pods that are not in the API.
-fn remove_orphaned_folders(
+fn remove_orphaned_dirs(
     agent: &Arc<AgentContext>,
     data_dir: &Path,
     removals: &mut HashMap<String, AbortOnDropHandle<()>>,
@@ -92,11 +92,11 @@ fn remove_orphaned_folders(
             AbortOnDropHandle::new(tokio::spawn(remove_volumes(Arc::clone(agent), data_dir.to_owned(), uid.clone())))
         });
     }
-    // The name of a log folder is `<namespace>_<name>_<uid>`. None of the three parts has an underscore.
-    let without_pod = |folder: &&String| folder.rsplit('_').next().is_none_or(|uid| !known.contains(uid));
-    for folder in logs.iter().filter(without_pod) {
-        if let Some(Err(error)) = agent.logs.as_ref().map(|logs| logs.remove_pod(folder)) {
-            tracing::warn!(folder, %error, "failed to remove the logs of a pod that is gone; retrying later");
+    // The name of a log directory is `<namespace>_<name>_<uid>`. None of the three parts has an underscore.
+    let without_pod = |dir: &&String| dir.rsplit('_').next().is_none_or(|uid| !known.contains(uid));
+    for dir in logs.iter().filter(without_pod) {
+        if let Some(Err(error)) = agent.logs.as_ref().map(|logs| logs.remove_pod(dir)) {
+            tracing::warn!(dir, %error, "failed to remove the logs of a pod that is gone; retrying later");
         }
     }
     Ok(())

@@ -108,9 +108,9 @@ mod tests {
             user: None,
             user_name: None,
         };
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let before = [image("foreign", "a"), image("pulled-again", "b"), image("imported", "c")];
-        let pulled = PulledImages::open(folder.path());
+        let pulled = PulledImages::open(dir.path());
         let mut all = vec![image("own", "d"), image("pulled-again", "b"), image("imported", "c e"), image("tagged-later", "f")];
         for image in &all {
             pulled.add(image, &before, at(0)).await;
@@ -118,7 +118,7 @@ mod tests {
         all[3] = image("tagged-later", "f g");
         all.push(before[0].clone());
 
-        let restarted = PulledImages::open(folder.path());
+        let restarted = PulledImages::open(dir.path());
         let offered = |unused: &[Image], second| -> String {
             let own = restarted.own_among(unused, at(second));
             own.iter().map(|image| format!("{} {:?}", image.id, image.unused_for)).collect::<Vec<_>>().join(",")

@@ -19,15 +19,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 ///
 /// # Errors
 /// If the file cannot be opened or read.
-pub async fn read<HasEnded, Answer>(
+pub async fn read<HasEnded, Response>(
     path: &Path,
     options: &LogOptions,
     has_ended: HasEnded,
     sink: mpsc::Sender<Bytes>,
 ) -> io::Result<()>
 where
-    HasEnded: Fn() -> Answer + Send,
-    Answer: Future<Output = bool> + Send,
+    HasEnded: Fn() -> Response + Send,
+    Response: Future<Output = bool> + Send,
 {
     let mut file = File::open(path).await?;
     if let Some(lines) = options.tail_lines {
@@ -162,8 +162,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_last_lines_are_found() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("0.log");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("0.log");
         // More than one chunk, so that the search crosses a boundary.
         let text: String = (0..5000).map(|number| line(&number.to_string())).collect();
         fs::write(&path, text).unwrap();
@@ -177,16 +177,16 @@ mod tests {
 
     #[tokio::test]
     async fn a_line_that_is_being_written_is_not_one_of_the_last_lines() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("0.log");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("0.log");
         fs::write(&path, line("one") + &line("two") + "2026-01-01T00:").unwrap();
         assert_eq!(all(&path, LogOptions { tail_lines: Some(1), ..LogOptions::default() }).await, "two\n");
     }
 
     #[tokio::test]
     async fn following_continues_through_a_rotation_until_the_container_ends() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("0.log");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("0.log");
         let mut writer = fs::File::create(&path).unwrap();
         writer.write_all(line("one").as_bytes()).unwrap();
         let ended = Arc::new(AtomicBool::new(false));
@@ -201,7 +201,7 @@ mod tests {
         });
         assert_eq!(source.recv().await.unwrap(), "one\n");
         writer.write_all(line("two").as_bytes()).unwrap();
-        fs::rename(&path, folder.path().join("0.log.1")).unwrap();
+        fs::rename(&path, dir.path().join("0.log.1")).unwrap();
         writer.write_all(line("three").as_bytes()).unwrap();
         fs::write(&path, line("four")).unwrap();
         let mut text = String::new();

@@ -44,12 +44,12 @@ fn rotated_name(path: &Path, now: Timestamp) -> PathBuf {
 /// The rotated files of a log, the oldest first.
 ///
 /// # Errors
-/// If the folder cannot be read.
+/// If the directory cannot be read.
 pub fn rotated_files(path: &Path) -> io::Result<Vec<PathBuf>> {
-    let (Some(folder), Some(name)) = (path.parent(), path.file_name()) else { return Ok(Vec::new()) };
+    let (Some(dir), Some(name)) = (path.parent(), path.file_name()) else { return Ok(Vec::new()) };
     let prefix = format!("{}.", name.to_string_lossy());
     let mut files = Vec::new();
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(dir)? {
         let entry = entry?;
         if entry.file_name().to_string_lossy().starts_with(&prefix) {
             files.push(entry.path());
@@ -86,10 +86,10 @@ mod tests {
 
     #[test]
     fn the_newest_files_stay() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("0.log");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("0.log");
         fs::write(&path, "now").unwrap();
-        fs::write(folder.path().join("10.log"), "another instance").unwrap();
+        fs::write(dir.path().join("10.log"), "another instance").unwrap();
         for second in 0..5 {
             fs::write(rotated_name(&path, Timestamp::from_second(second).unwrap()), second.to_string()).unwrap();
         }
@@ -99,6 +99,6 @@ mod tests {
         remove_all(&path).unwrap();
         remove_all(&path).unwrap();
         assert!(!path.exists() && rotated_files(&path).unwrap().is_empty());
-        assert!(folder.path().join("10.log").exists());
+        assert!(dir.path().join("10.log").exists());
     }
 }

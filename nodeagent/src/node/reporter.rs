@@ -41,8 +41,8 @@ const TRANSITION_EVENTS: [(&str, &str, &str); 4] = [
     ("Ready", "NodeReady", "NodeNotReady"),
 ];
 
-/// For a renewal of the Lease or a check of the status. Both may need two requests, for each of which the client waits up to 30 s. With
-/// less time, the nodes of an overloaded master would only ever repeat the first one.
+/// For a renewal of the Lease or a check of the status. Both may need two requests, for each of which the client waits up to 30
+/// s. With less time, the nodes of an overloaded master would only ever repeat the first one.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Registers the node and keeps it up to date until `shutdown`.
@@ -196,7 +196,7 @@ impl Reporter {
                     tracing::warn!(node = self.agent.config.name, "the Node object was deleted; registering again");
                     return self.register().await;
                 }
-                answer => self.on_read(answer?.0).await,
+                response => self.on_read(response?.0).await,
             }
         }
         let current = self.evaluate_conditions().await;

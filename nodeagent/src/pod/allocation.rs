@@ -56,11 +56,11 @@ impl Allocation {
     }
 
     /// The allocation of a pod that an earlier agent has admitted. Its spec may have changed since.
-    pub fn restore(pod: &Pod, pod_folder: Option<&Path>) -> Self {
+    pub fn restore(pod: &Pod, pod_dir: Option<&Path>) -> Self {
         if pod.metadata.generation == Some(1) {
             return Self::of(pod);
         }
-        let saved = pod_folder.and_then(|folder| serde_json::from_slice(&fs::read(folder.join(FILE)).ok()?).ok());
+        let saved = pod_dir.and_then(|dir| serde_json::from_slice(&fs::read(dir.join(FILE)).ok()?).ok());
         saved.unwrap_or_else(|| Self::in_status(pod))
     }
 
@@ -85,9 +85,9 @@ impl Allocation {
     ///
     /// # Errors
     /// If the file cannot be written.
-    pub fn save(&self, pod_folder: &Path) -> io::Result<()> {
-        fs::create_dir_all(pod_folder)?;
-        write_atomically(&pod_folder.join(FILE), &serde_json::to_vec(self)?)
+    pub fn save(&self, pod_dir: &Path) -> io::Result<()> {
+        fs::create_dir_all(pod_dir)?;
+        write_atomically(&pod_dir.join(FILE), &serde_json::to_vec(self)?)
     }
 
     /// Whether the pod's spec asks for what is allocated.

@@ -32,7 +32,7 @@ pub fn expand<'a>(text: &str, mut lookup: impl FnMut(&str) -> Option<&'a str>) -
 /// Expands a `subPathExpr`.
 ///
 /// # Errors
-/// If a variable is unknown or empty: the container would get another folder, or the whole volume.
+/// If a variable is unknown or empty: the container would get another directory, or the whole volume.
 pub fn expand_completely<'a>(text: &str, lookup: impl Fn(&str) -> Option<&'a str>) -> Result<String, String> {
     let mut missing = BTreeSet::new();
     let expanded = expand(text, |name| {

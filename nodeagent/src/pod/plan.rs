@@ -28,7 +28,7 @@ pub struct PodView<'a> {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum PodAction {
     /// Ends what is left of a dead sandbox, and frees its address and ports.
     StopSandbox {
         id: String,
@@ -74,7 +74,7 @@ pub enum TerminalPhase {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
     /// Do these steps, and decide again at the latest at the given time.
-    Continue { steps: Vec<Step>, wake_at: Option<Timestamp> },
+    Continue { steps: Vec<PodAction>, wake_at: Option<Timestamp> },
     /// Stop the pod. `failure` is set if the agent has failed the pod, and not its containers.
     Terminate { failure: Option<PodFailure> },
 }
@@ -89,7 +89,7 @@ pub fn decide(view: PodView<'_>) -> Decision {
         return Decision::Terminate { failure: Some(PodFailure { reason: "DeadlineExceeded".into(), message }) };
     }
     if must_restart_all(view) {
-        return Decision::Continue { steps: vec![Step::RestartAll], wake_at: deadline };
+        return Decision::Continue { steps: vec![PodAction::RestartAll], wake_at: deadline };
     }
     let mut planner = Planner { view, steps: Vec::new(), wake_at: deadline };
     planner.plan_sandbox_and_containers();
@@ -206,7 +206,7 @@ fn lost_restarts(pod: &Pod, name: &str) -> u32 {
 
 struct Planner<'a> {
     view: PodView<'a>,
-    steps: Vec<Step>,
+    steps: Vec<PodAction>,
     wake_at: Option<Timestamp>,
 }
 
@@ -261,14 +261,14 @@ impl Planner<'_> {
             let alive = view.observed.running().any(|container| container.sandbox_id == sandbox.id);
             // The new sandbox needs the host ports of the old one, and perhaps its address.
             if alive || !stays_down {
-                self.steps.push(Step::StopSandbox { id: sandbox.id.clone() });
+                self.steps.push(PodAction::StopSandbox { id: sandbox.id.clone() });
             }
         }
         if stays_down {
             return;
         }
         let attempt = view.observed.sandboxes.first().map_or(0, |sandbox| sandbox.attempt + 1);
-        self.steps.push(Step::RunSandbox { attempt });
+        self.steps.push(PodAction::RunSandbox { attempt });
     }
 
     /// Starts the container if it should run and does not, and kills it if it runs and should not.
@@ -319,7 +319,7 @@ impl Planner<'_> {
             // An init container gets its new image with its next attempt.
             (None, Role::Init | Role::Ephemeral) => return,
         };
-        self.steps.push(Step::KillContainer { id: container.id.clone(), message, grace_seconds });
+        self.steps.push(PodAction::KillContainer { id: container.id.clone(), message, grace_seconds });
     }
 
     fn restart(&mut self, name: &str, container: &ContainerStatus) {
@@ -329,11 +329,11 @@ impl Planner<'_> {
         match backoff.waiting(ended, view.now) {
             Some((until, delay)) => {
                 self.wake_by(until);
-                self.steps.push(Step::BackOff { name: name.to_owned(), delay });
+                self.steps.push(PodAction::BackOff { name: name.to_owned(), delay });
             }
             None => {
                 if container.state != ContainerState::Exited {
-                    self.steps.push(Step::RemoveContainer { id: container.id.clone() });
+                    self.steps.push(PodAction::RemoveContainer { id: container.id.clone() });
                 }
                 self.start(name, Some(ended));
             }
@@ -342,7 +342,7 @@ impl Planner<'_> {
 
     fn start(&mut self, name: &str, exited_at: Option<Timestamp>) {
         let attempt = next_attempt(self.view, name);
-        self.steps.push(Step::StartContainer { name: name.to_owned(), attempt, exited_at });
+        self.steps.push(PodAction::StartContainer { name: name.to_owned(), attempt, exited_at });
     }
 
     fn wake_by(&mut self, at: Timestamp) {
@@ -356,18 +356,18 @@ impl Planner<'_> {
         for (index, container) in containers.iter().enumerate() {
             let newer = containers[..index].iter().filter(|other| other.name == container.name).count();
             if newer >= 1 && container.state == ContainerState::Running {
-                self.steps.push(Step::KillContainer {
+                self.steps.push(PodAction::KillContainer {
                     id: container.id.clone(),
                     message: format!("Container {} has a newer instance, will be stopped", container.name),
                     grace_seconds: None,
                 });
             } else if newer >= 2 {
-                self.steps.push(Step::RemoveContainer { id: container.id.clone() });
+                self.steps.push(PodAction::RemoveContainer { id: container.id.clone() });
             }
         }
         for sandbox in sandboxes.iter().skip(1).filter(|sandbox| sandbox.state == SandboxState::NotReady) {
             if !containers.iter().any(|container| container.sandbox_id == sandbox.id) {
-                self.steps.push(Step::RemoveSandbox { id: sandbox.id.clone() });
+                self.steps.push(PodAction::RemoveSandbox { id: sandbox.id.clone() });
             }
         }
     }

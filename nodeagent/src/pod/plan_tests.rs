@@ -17,14 +17,14 @@ fn words(decision: &Decision) -> String {
     let mut text: Vec<String> = steps
         .iter()
         .map(|step| match step {
-            Step::StopSandbox { id } => format!("stop-sandbox {id}"),
-            Step::RunSandbox { attempt } => format!("sandbox {attempt}"),
-            Step::StartContainer { name, attempt, .. } => format!("start {name} {attempt}"),
-            Step::BackOff { name, delay } => format!("back-off {name} {}s", delay.as_secs()),
-            Step::KillContainer { id, .. } => format!("kill {id}"),
-            Step::RemoveContainer { id } => format!("remove {id}"),
-            Step::RestartAll => "restart-all".to_owned(),
-            Step::RemoveSandbox { id } => format!("remove-sandbox {id}"),
+            PodAction::StopSandbox { id } => format!("stop-sandbox {id}"),
+            PodAction::RunSandbox { attempt } => format!("sandbox {attempt}"),
+            PodAction::StartContainer { name, attempt, .. } => format!("start {name} {attempt}"),
+            PodAction::BackOff { name, delay } => format!("back-off {name} {}s", delay.as_secs()),
+            PodAction::KillContainer { id, .. } => format!("kill {id}"),
+            PodAction::RemoveContainer { id } => format!("remove {id}"),
+            PodAction::RestartAll => "restart-all".to_owned(),
+            PodAction::RemoveSandbox { id } => format!("remove-sandbox {id}"),
         })
         .collect();
     text.extend(wake_at.map(|at| format!("wake {}", at.as_second())));

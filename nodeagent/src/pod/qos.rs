@@ -28,7 +28,7 @@ impl QosClass {
         }
     }
 
-    /// The folder of the class in the agent's cgroup root. Guaranteed pods are directly in the root.
+    /// The directory of the class in the agent's cgroup root. Guaranteed pods are directly in the root.
     pub fn cgroup_parent(self) -> Option<&'static str> {
         match self {
             Self::Guaranteed => None,

@@ -8,7 +8,8 @@ use trireme_primitives::selector::LabelSelector;
 const LINE_LIMIT_BYTES: usize = 16 << 10;
 
 pub struct Metric {
-    /// The counter `requests_total` is also found as `requests` and `requests_per_second`, the usual names with prometheus-adapter.
+    /// The counter `requests_total` is also found as `requests` and `requests_per_second`, the usual names with
+    /// prometheus-adapter.
     pub name: String,
     pub selector: LabelSelector,
 }
@@ -35,9 +36,9 @@ impl<'a> SeriesSum<'a> {
     }
 
     pub fn feed(&mut self, bytes: &[u8]) {
-        for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
-            self.line.extend_from_slice(&piece[..piece.len().min(LINE_LIMIT_BYTES - self.line.len())]);
-            if piece.ends_with(b"\n") {
+        for chunk in bytes.split_inclusive(|byte| *byte == b'\n') {
+            self.line.extend_from_slice(&chunk[..chunk.len().min(LINE_LIMIT_BYTES - self.line.len())]);
+            if chunk.ends_with(b"\n") {
                 self.read_line();
                 self.line.clear();
             }

@@ -1,5 +1,5 @@
-//! The metrics that pods export for Prometheus. A pod is scraped when a master asks for one of its metrics, and only that metric is
-//! kept.
+//! The metrics that pods export for Prometheus. A pod is scraped when a master asks for one of its metrics, and only that metric
+//! is kept.
 //!
 //! Invariant: annotations choose a port and a path, but never the address. Redirects are not followed.
 
@@ -12,5 +12,5 @@ mod tests;
 pub use self::{
     exposition::Metric,
     scraper::{Sample, Scraper},
-    target::Target,
+    target::ScrapeTarget,
 };

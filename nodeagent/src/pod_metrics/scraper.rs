@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{
     exposition::{Metric, Reading},
-    target::Target,
+    target::ScrapeTarget,
 };
 
 /// The shortest time between two readings of a metric, and so the window of its first rate.
@@ -45,7 +45,7 @@ impl Scraper {
     }
 
     /// `None` if the pod does not export the metric. The caller has to limit the time.
-    pub async fn sample(&self, uid: &str, target: &Target, metric: &Metric) -> Result<Option<Sample>, BoxError> {
+    pub async fn sample(&self, uid: &str, target: &ScrapeTarget, metric: &Metric) -> Result<Option<Sample>, BoxError> {
         let pod = self.by_uid.lock().entry(uid.to_owned()).or_default().clone();
         let key = format!("{} {}", metric.name, metric.selector);
         loop {

@@ -16,12 +16,12 @@ use crate::pod::model;
 const BODY_LIMIT_BYTES: usize = 8 << 20;
 const BUFFER_LIMIT_BYTES: usize = 32 << 10;
 
-pub struct Target {
+pub struct ScrapeTarget {
     pub(super) address: SocketAddr,
     pub(super) path: PathAndQuery,
 }
 
-impl Target {
+impl ScrapeTarget {
     /// `address` must come from the runtime or the node, and not from the pod's status, which clients can write.
     pub fn of(pod: &Pod, address: IpAddr) -> Result<Self, &'static str> {
         let annotation = |name: &str| pod.metadata.annotations.as_ref()?.get(name).map(String::as_str);

@@ -17,7 +17,7 @@ use super::{
         SeriesSum,
     },
     scraper::{Readings, Scraper},
-    target::Target,
+    target::ScrapeTarget,
 };
 
 fn metric(name: &str, selector: &str) -> Metric {
@@ -55,8 +55,8 @@ fn the_selected_series_are_summed_however_the_text_is_cut() {
         for size in [1, 7, 1000] {
             let metric = metric(name, selector);
             let mut sum = SeriesSum::new(&metric);
-            for piece in TEXT.as_bytes().chunks(size) {
-                sum.feed(piece);
+            for chunk in TEXT.as_bytes().chunks(size) {
+                sum.feed(chunk);
             }
             assert_eq!(sum.finish(), expected, "{name} {selector}");
         }
@@ -97,14 +97,14 @@ fn annotations_lead_only_to_the_pod() {
         let ports = json!([{ "containerPort": 53, "protocol": "UDP" }, { "containerPort": 80 }]);
         let spec = json!({ "hostNetwork": is_on_host, "containers": [{ "name": "a", "ports": ports }] });
         let pod = serde_json::from_value(json!({ "metadata": { "annotations": annotations }, "spec": spec })).unwrap();
-        let target = Target::of(&pod, [10, 0, 0, 1].into()).map(|target| format!("{}{}", target.address, target.path));
+        let target = ScrapeTarget::of(&pod, [10, 0, 0, 1].into()).map(|target| format!("{}{}", target.address, target.path));
         assert_eq!(target.ok().as_deref(), expected, "{name}: {value}");
     }
 }
 
 #[tokio::test]
 async fn only_a_complete_answer_of_limited_size_counts() {
-    for (answer, expected) in [
+    for (reply, expected) in [
         ("200 OK\r\n\r\njobs 3\n".to_owned(), Some(Some(3.0))),
         ("200 OK\r\n\r\njobs_total 3\n".to_owned(), Some(Some(0.0))),
         ("200 OK\r\n\r\nother 3\n".to_owned(), Some(None)),
@@ -113,8 +113,8 @@ async fn only_a_complete_answer_of_limited_size_counts() {
         (format!("200 OK\r\n\r\njobs 3\n{}", "x".repeat(9 << 20)), None),
     ] {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let target = Target { address: listener.local_addr().unwrap(), path: "/".parse().unwrap() };
-        let response = format!("HTTP/1.1 {answer}");
+        let target = ScrapeTarget { address: listener.local_addr().unwrap(), path: "/".parse().unwrap() };
+        let response = format!("HTTP/1.1 {reply}");
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
                 assert!(stream.read(&mut [0; 1024]).await.unwrap() > 0);
@@ -122,6 +122,6 @@ async fn only_a_complete_answer_of_limited_size_counts() {
             }
         });
         let sample = Scraper::default().sample("uid", &target, &metric("jobs", "")).await;
-        assert_eq!(sample.ok().map(|sample| sample.map(|sample| sample.value)), expected, "{answer:.50}");
+        assert_eq!(sample.ok().map(|sample| sample.map(|sample| sample.value)), expected, "{reply:.50}");
     }
 }

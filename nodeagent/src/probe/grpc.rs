@@ -54,8 +54,8 @@ pub async fn check(authority: &str, service: &str, timeout: Duration) -> Result<
             return Err(format!("timeout: failed to connect service {authority:?} within {limit}: context deadline exceeded"));
         }
     };
-    let answer = timeout_at(deadline, ask(client, service)).await;
-    answer.unwrap_or_else(|_| Err(format!("timeout: health rpc did not complete within {limit}")))
+    let response = timeout_at(deadline, ask(client, service)).await;
+    response.unwrap_or_else(|_| Err(format!("timeout: health rpc did not complete within {limit}")))
 }
 
 /// Tries until the server accepts a connection, as the kubelet does.
@@ -74,8 +74,8 @@ async fn connect(authority: &str) -> Result<Grpc<Channel>, tonic::transport::Err
 async fn ask(mut client: Grpc<Channel>, service: &str) -> Result<(), String> {
     let request = Request::new(HealthCheckRequest { service: service.to_owned() });
     let codec = ProstCodec::<HealthCheckRequest, HealthCheckResponse>::default();
-    let answer = client.unary(request, PathAndQuery::from_static(METHOD), codec).await;
-    match answer.map(|response| response.into_inner().status()) {
+    let reply = client.unary(request, PathAndQuery::from_static(METHOD), codec).await;
+    match reply.map(|response| response.into_inner().status()) {
         Ok(ServingStatus::Serving) => Ok(()),
         Ok(status) => Err(format!("service unhealthy (responded with {:?})", name(status))),
         Err(status) if status.code() == Code::Unimplemented => Err(format!(

@@ -31,13 +31,13 @@ pub enum ProbeReport {
     Failure(String),
     /// The check could not be done. It does not count.
     Error(String),
-    /// The body of an HTTP answer broke off. The check does not count.
+    /// The body of an HTTP response broke off. The check does not count.
     Incomplete(String),
 }
 
 /// The container to check.
 #[derive(Clone, Copy)]
-pub struct Target<'a> {
+pub struct ProbeTarget<'a> {
     pub runtime: &'a dyn Runtime,
     pub container: &'a Container,
     pub container_id: &'a str,
@@ -45,7 +45,7 @@ pub struct Target<'a> {
     pub address: &'a str,
 }
 
-impl Target<'_> {
+impl ProbeTarget<'_> {
     /// Does the check of a probe.
     pub async fn probe(&self, probe: &Probe, timeout: Duration) -> ProbeReport {
         let mut attempts = 0;

@@ -19,23 +19,23 @@ use trireme_primitives::clock::SystemClock;
 
 use super::*;
 
-/// A server that gives this answer, except for `/ok`, `/sick` and requests with the header `X-Wanted`.
-async fn server(answer: &str) -> u16 {
+/// A server that gives this response, except for `/ok`, `/sick` and requests with the header `X-Wanted`.
+async fn server(response: &str) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
-    let answer = answer.to_owned();
+    let response = response.to_owned();
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut request = vec![0; 4096];
             let count = stream.read(&mut request).await.unwrap();
             let request = String::from_utf8_lossy(&request[..count]);
-            let answer = match request {
+            let response = match request {
                 _ if request.contains("X-Wanted: yes") || request.starts_with("GET /ok ") => "HTTP/1.1 204 No Content\r\n\r\n",
                 _ if request.starts_with("GET /sick ") => "HTTP/1.1 503 No\r\n\r\n",
-                _ => &answer,
+                _ => &response,
             };
-            // The probe does not wait for the end of a long answer.
-            let _ = stream.write_all(answer.as_bytes()).await;
+            // The probe does not wait for the end of a long response.
+            let _ = stream.write_all(response.as_bytes()).await;
         }
     });
     port
@@ -50,13 +50,13 @@ async fn probe(probe: Value) -> ProbeReport {
         serde_json::from_value(json!({ "name": "c", "ports": [{ "name": "web", "containerPort": 1 }] })).unwrap();
     let runtime = HollowRuntime::new(HollowConfig::default(), Arc::new(SystemClock));
     runtime.update_pod_cidrs(&["10.88.0.0/16".to_owned()]).await.unwrap();
-    let target = Target { runtime: &runtime, container: &container, container_id: "none", address: "127.0.0.1" };
+    let target = ProbeTarget { runtime: &runtime, container: &container, container_id: "none", address: "127.0.0.1" };
     target.probe(&serde_json::from_value(probe).unwrap(), Duration::from_secs(1)).await
 }
 
-/// Probes a server with this answer, in which `|` ends a line. Its URL is `URL` in the report.
-async fn report_of(answer: &str) -> ProbeReport {
-    let port = server(&answer.replace('|', "\r\n")).await;
+/// Probes a server with this response, in which `|` ends a line. Its URL is `URL` in the report.
+async fn report_of(response: &str) -> ProbeReport {
+    let port = server(&response.replace('|', "\r\n")).await;
     match probe(json!({ "httpGet": { "port": port, "path": "x" } })).await {
         ProbeReport::Failure(text) => failure(&text.replace(&format!("http://127.0.0.1:{port}/x"), "URL")),
         other => other,
@@ -66,7 +66,7 @@ async fn report_of(answer: &str) -> ProbeReport {
 #[tokio::test]
 async fn the_status_after_the_redirects_on_the_same_host_decides() {
     let warning = |body: &str| ProbeReport::Warning(format!("Probe terminated redirects, Response body: {body}"));
-    for (answer, expected) in [
+    for (response, expected) in [
         ("HTTP/1.1 200 OK||", ProbeReport::Success),
         ("HTTP/1.1 500 No|content-length: 0||", failure("HTTP probe failed with statuscode: 500")),
         ("HTTP/1.1 302 Found|location: /ok||", ProbeReport::Success),
@@ -77,7 +77,7 @@ async fn the_status_after_the_redirects_on_the_same_host_decides() {
         ("HTTP/1.1 304 Not Modified|location: /sick||", warning("")),
         ("HTTP/1.1 103 Early Hints||HTTP/1.1 200 OK||", ProbeReport::Success),
     ] {
-        assert_eq!(report_of(answer).await, expected, "{answer}");
+        assert_eq!(report_of(response).await, expected, "{response}");
     }
     let headers = json!([{ "name": "x-wanted", "value": "yes" }]);
     let found = probe(json!({ "httpGet": { "port": server("").await, "httpHeaders": headers } })).await;
@@ -87,7 +87,7 @@ async fn the_status_after_the_redirects_on_the_same_host_decides() {
 #[tokio::test]
 async fn answers_are_read_as_go_reads_them() {
     let broken = "Get \"URL\": net/http: HTTP/1.x transport connection broken: malformed HTTP response \"SSH-2.0\"";
-    for (answer, expected) in [
+    for (response, expected) in [
         (format!("HTTP/1.1 200 OK|{}|", "x-a: b|".repeat(120)).as_str(), ProbeReport::Success),
         ("HTTP/1.1 200 OK|x-a: b|  folded|x-c : d||", ProbeReport::Success),
         ("HTTP/1.0 200\n\nok", ProbeReport::Success),
@@ -96,18 +96,18 @@ async fn answers_are_read_as_go_reads_them() {
         ("", failure("Get \"URL\": EOF")),
         ("SSH-2.0|", failure(broken)),
     ] {
-        assert_eq!(report_of(answer).await, expected, "{answer:.60}");
+        assert_eq!(report_of(response).await, expected, "{response:.60}");
     }
 }
 
 #[tokio::test]
 async fn an_https_probe_says_why_the_handshake_failed() {
-    // The second answer is the alert of a server that shares no cipher with its client.
-    for (answer, cause) in [
+    // The second response is the alert of a server that shares no cipher with its client.
+    for (response, cause) in [
         ("HTTP/1.1 400 Bad Request\r\n\r\n", "http: server gave HTTP response to HTTPS client"),
         ("\x15\x03\x03\0\x02\x02\x28", "CBC ciphers are not supported"),
     ] {
-        let report = probe(json!({ "httpGet": { "port": server(answer).await, "scheme": "HTTPS" } })).await;
+        let report = probe(json!({ "httpGet": { "port": server(response).await, "scheme": "HTTPS" } })).await;
         assert!(matches!(&report, ProbeReport::Failure(text) if text.contains(cause)), "{report:?}");
     }
 }
@@ -134,9 +134,10 @@ async fn a_probe_that_cannot_run_is_an_error() {
     }
 }
 
-/// A server of the gRPC health protocol. It serves itself and the service `good`; `bad` is not healthy, and `slow` does not answer.
+/// A server of the gRPC health protocol. It serves itself and the service `good`; `bad` is not healthy, and `slow` does not
+/// answer.
 async fn health_server() -> u16 {
-    let answer = async |request: hyper::Request<Incoming>| {
+    let reply = async |request: hyper::Request<Incoming>| {
         assert_eq!(request.uri().path(), "/grpc.health.v1.Health/Check");
         // The message has 5 bytes in front, and the name 2.
         let body = request.into_body().collect().await?.to_bytes();
@@ -157,7 +158,7 @@ async fn health_server() -> u16 {
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let server = http2::Builder::new(TokioExecutor::new());
-            tokio::spawn(server.serve_connection(TokioIo::new(stream), service_fn(answer)));
+            tokio::spawn(server.serve_connection(TokioIo::new(stream), service_fn(reply)));
         }
     });
     port

@@ -18,7 +18,7 @@ use crate::{
     },
     probe::{
         counter::{ProbeResult, ResultCounter, Timing},
-        handler::{ProbeReport, Target},
+        handler::{ProbeReport, ProbeTarget},
     },
 };
 
@@ -188,7 +188,7 @@ impl Prober {
         if runtime.kind() == RuntimeKind::Simulated {
             return ProbeReport::Success;
         }
-        let target = Target { runtime, container: &self.container, container_id: &self.id, address: &self.address };
+        let target = ProbeTarget { runtime, container: &self.container, container_id: &self.id, address: &self.address };
         target.probe(&self.probe, timeout).await
     }
 

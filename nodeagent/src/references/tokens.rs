@@ -11,7 +11,7 @@ use kube::{Api, Client, api::PostParams};
 
 use crate::pod::model::spec;
 
-/// The pod's worker waits for the answer, and it must also restart containers while no master answers.
+/// The pod's worker waits for the response, and it must also restart containers while no master answers.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The audience and the lifetime of a token.
@@ -62,10 +62,10 @@ pub async fn current(client: &Client, pod: &Pod, key: &TokenKey, known: &Tokens,
 }
 
 async fn request(client: &Client, pod: &Pod, key: &TokenKey, now: Timestamp) -> Result<Token, String> {
-    let answer = issue(client, pod, key).await?;
+    let response = issue(client, pod, key).await?;
     // The server may shorten the lifetime. Unlike the time of expiry, it does not depend on the server's clock.
-    let seconds = answer.spec.and_then(|spec| spec.expiration_seconds).unwrap_or(key.seconds);
-    Ok(Token::new(answer.status.and_then(|status| status.token).ok_or("the response has no token")?, now, seconds))
+    let seconds = response.spec.and_then(|spec| spec.expiration_seconds).unwrap_or(key.seconds);
+    Ok(Token::new(response.status.and_then(|status| status.token).ok_or("the response has no token")?, now, seconds))
 }
 
 /// Asks the API server for a new token that ends with the pod.
@@ -90,8 +90,9 @@ pub async fn issue(client: &Client, pod: &Pod, key: &TokenKey) -> Result<TokenRe
         ..TokenRequest::default()
     };
     let requesting = accounts.create_token_request(spec.service_account_name.as_deref().unwrap_or("default"), &options, &request);
-    let answer = tokio::time::timeout(REQUEST_TIMEOUT, requesting).await.map_err(|_| "the API server did not respond in time")?;
-    answer.map_err(|error| error.to_string())
+    let response =
+        tokio::time::timeout(REQUEST_TIMEOUT, requesting).await.map_err(|_| "the API server did not respond in time")?;
+    response.map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

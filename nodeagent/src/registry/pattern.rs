@@ -45,10 +45,10 @@ fn split_port(registry: &str) -> (&str, &str) {
 }
 
 fn matches_label(pattern: &str, label: &str) -> bool {
-    let mut pieces = pattern.split('*');
-    let (Some(first), Some(last)) = (pieces.next(), pieces.next_back()) else { return pattern == label };
+    let mut chunks = pattern.split('*');
+    let (Some(first), Some(last)) = (chunks.next(), chunks.next_back()) else { return pattern == label };
     let middle = label.strip_prefix(first).and_then(|rest| rest.strip_suffix(last));
-    middle.and_then(|middle| pieces.try_fold(middle, |rest, piece| Some(rest.split_once(piece)?.1))).is_some()
+    middle.and_then(|middle| chunks.try_fold(middle, |rest, chunk| Some(rest.split_once(chunk)?.1))).is_some()
 }
 
 #[cfg(test)]

@@ -75,7 +75,7 @@ struct Caller {
 
 impl CredentialProvider {
     /// # Errors
-    /// If the configuration is invalid, or one of its programs is not in the folder `programs`.
+    /// If the configuration is invalid, or one of its programs is not in the directory `programs`.
     pub fn load_all(configuration: &Path, programs: &Path) -> Result<Vec<Self>, String> {
         let provider = |config: ProviderConfig| Self { program: programs.join(&config.name), config, cache: Mutex::default() };
         Ok(provider_config::load(configuration, programs)?.into_iter().map(provider).collect())
@@ -165,10 +165,10 @@ impl CredentialProvider {
         let mut input = child.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?;
         let send = async move { input.write_all(format!("{request}\n").as_bytes()).await };
         // A program need not read the request.
-        let (_, output, complaints) = tokio::join!(send, read(child.stdout.take()), read(child.stderr.take()));
+        let (_, output, problems) = tokio::join!(send, read(child.stdout.take()), read(child.stderr.take()));
         let status = child.wait().await?;
         if !status.success() {
-            return Err(io::Error::other(format!("{status}: {}", String::from_utf8_lossy(&complaints?).trim())));
+            return Err(io::Error::other(format!("{status}: {}", String::from_utf8_lossy(&problems?).trim())));
         }
         // The parser's message could quote a password.
         let version = &self.config.api_version;

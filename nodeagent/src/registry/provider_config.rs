@@ -73,7 +73,7 @@ impl TryFrom<String> for CacheDuration {
     }
 }
 
-/// Reads a file, or the JSON and YAML files of a folder in the order of their names.
+/// Reads a file, or the JSON and YAML files of a directory in the order of their names.
 pub fn load(path: &Path, programs: &Path) -> Result<Vec<ProviderConfig>, String> {
     let mut files = vec![path.to_owned()];
     if path.is_dir() {

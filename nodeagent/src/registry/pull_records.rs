@@ -63,7 +63,7 @@ impl PullRecords<'_> {
     pub fn abandon(&self, reference: &ImageReference, attempt: &Attempt) -> io::Result<()> {
         let attempts = self.attempts(reference);
         remove_tree(&attempts.join(&attempt.0))?;
-        // The folder stays if it has other attempts.
+        // The directory stays if it has other attempts.
         drop(fs::remove_dir(attempts));
         Ok(())
     }
@@ -93,10 +93,10 @@ fn grants(login: Option<&Login>) -> Vec<String> {
 }
 
 /// The files must survive every power failure that the image survives.
-fn create(folder: &Path, names: &[String]) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-    names.iter().try_for_each(|name| File::create(folder.join(name)).map(drop))?;
-    folder.ancestors().take(4).try_for_each(|folder| File::open(folder)?.sync_all())
+fn create(dir: &Path, names: &[String]) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    names.iter().try_for_each(|name| File::create(dir.join(name)).map(drop))?;
+    dir.ancestors().take(4).try_for_each(|dir| File::open(dir)?.sync_all())
 }
 
 fn hash(text: &str) -> String {
@@ -111,8 +111,8 @@ mod tests {
 
     #[test]
     fn an_image_is_for_those_who_have_pulled_it() {
-        let folder = tempfile::tempdir().unwrap();
-        let records = PullRecords(folder.path());
+        let dir = tempfile::tempdir().unwrap();
+        let records = PullRecords(dir.path());
         let id = format!("sha256:{}", "1".repeat(64));
         let tagged = "r.example/web:1";
         let copy = "copy.example/web:1";

@@ -35,7 +35,7 @@ pub(super) async fn exec(
     request: Request,
 ) -> Response {
     let (namespace, name, container) = path;
-    let answer = async {
+    let response = async {
         let query = decode_query(request.uri().query().unwrap_or_default());
         let options = stream_options(&query)?;
         let command: Vec<String> = query.into_iter().filter(|(name, _)| name == "command").map(|(_, value)| value).collect();
@@ -54,7 +54,7 @@ pub(super) async fn exec(
             exited.map_or_else(|error| Outcome::Failed(format!("error executing command in container: {error}")), Outcome::Exited)
         })
     };
-    answer.await.unwrap_or_else(|refusal| refusal.map(Body::from))
+    response.await.unwrap_or_else(|refusal| refusal.map(Body::from))
 }
 
 /// Connects to a container's own process.
@@ -65,7 +65,7 @@ pub(super) async fn attach(
     request: Request,
 ) -> Response {
     let (namespace, name, container) = path;
-    let answer = async {
+    let response = async {
         let asked_for = stream_options(&decode_query(request.uri().query().unwrap_or_default()))?;
         let (pod, observed) = observe_pod(&agent, &namespace, &name).await?;
         let Some(instance) = observed.running().find(|instance| instance.name == container) else {
@@ -90,7 +90,7 @@ pub(super) async fn attach(
             }
         })
     };
-    answer.await.unwrap_or_else(|refusal| refusal.map(Body::from))
+    response.await.unwrap_or_else(|refusal| refusal.map(Body::from))
 }
 
 fn stream_options(query: &[(String, String)]) -> Result<StreamOptions, Refusal> {

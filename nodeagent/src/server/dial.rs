@@ -31,7 +31,7 @@ pub(super) async fn dial(
     Extension(streams): Extension<OpenStreams>,
     mut request: Request,
 ) -> Response {
-    let answer: Result<Response, Refusal> = async {
+    let response: Result<Response, Refusal> = async {
         if !asks_for(request.headers(), PROTOCOL) {
             return Err(refuse(StatusCode::BAD_REQUEST, "Upgrade request required"));
         }
@@ -45,7 +45,7 @@ pub(super) async fn dial(
         Ok(switching_protocols(PROTOCOL).map(|()| Body::empty()))
     }
     .await;
-    answer.unwrap_or_else(|refusal| refusal.map(Body::from))
+    response.unwrap_or_else(|refusal| refusal.map(Body::from))
 }
 
 async fn connect(agent: &AgentContext, address: IpAddr, port: u16) -> Result<TcpConnection, String> {
@@ -64,7 +64,8 @@ async fn connect(agent: &AgentContext, address: IpAddr, port: u16) -> Result<Tcp
         .map_err(|error| format!("failed to connect to {address}:{port}: {error}"))
 }
 
-/// Whether the runtime gave the address to a running pod. It takes long to ask it for all pods, so their status tells for which to ask.
+/// Whether the runtime gave the address to a running pod. It takes long to ask it for all pods, so their status tells for which
+/// to ask.
 async fn belongs_to_pod(agent: &AgentContext, address: IpAddr) -> Result<bool, RuntimeError> {
     // Some runtimes report the node's addresses for pods on its network.
     let pods_with = |is_wanted: &dyn Fn(&[PodIP]) -> bool| -> Vec<PodIdentity> {

@@ -25,10 +25,10 @@ use super::query::decode_query;
 use crate::context::AgentContext;
 
 const ARCHIVE_LIMIT_BYTES: u64 = 100 << 30;
-/// The file in the agent's folder that holds an archive while it is loaded.
+/// The file in the agent's directory that holds an archive while it is loaded.
 const ARCHIVE: &str = "image-archive";
 
-/// An image in the answers of this path.
+/// An image in the responses of this path.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ListedImage {
@@ -37,9 +37,9 @@ pub struct ListedImage {
     pub size_bytes: u64,
 }
 
-type Answer = Result<String, (StatusCode, String)>;
+type HandlerResult = Result<String, (StatusCode, String)>;
 
-fn answer(images: Result<Vec<Image>, RuntimeError>) -> Answer {
+fn respond(images: Result<Vec<Image>, RuntimeError>) -> HandlerResult {
     let images = images.map_err(|error| (StatusCode::UNPROCESSABLE_ENTITY, error.to_string()))?;
     let listed = images.into_iter().map(|it| ListedImage { id: it.id, names: it.references, size_bytes: it.size_bytes });
     serde_json::to_string(&listed.collect::<Vec<_>>()).map_err(|error| (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
@@ -49,12 +49,12 @@ fn values(query: Option<&str>, key: &str) -> Vec<String> {
     decode_query(query.unwrap_or_default()).into_iter().filter(|(name, _)| name == key).map(|(_, value)| value).collect()
 }
 
-pub(super) async fn list(State(agent): State<Arc<AgentContext>>) -> Answer {
-    answer(agent.runtime.list_images().await)
+pub(super) async fn list(State(agent): State<Arc<AgentContext>>) -> HandlerResult {
+    respond(agent.runtime.list_images().await)
 }
 
 /// Removes the images of `?name=`, and answers with those that the node had.
-pub(super) async fn remove(State(agent): State<Arc<AgentContext>>, RawQuery(query): RawQuery) -> Answer {
+pub(super) async fn remove(State(agent): State<Arc<AgentContext>>, RawQuery(query): RawQuery) -> HandlerResult {
     let removing = async {
         let mut removed = Vec::new();
         for name in values(query.as_deref(), "name") {
@@ -65,19 +65,19 @@ pub(super) async fn remove(State(agent): State<Arc<AgentContext>>, RawQuery(quer
         }
         Ok(removed)
     };
-    answer(removing.await)
+    respond(removing.await)
 }
 
 /// Loads the archive in the body. `?as=` gives its image a name; otherwise `?name=` lists the names that the archive has.
-pub(super) async fn load(State(agent): State<Arc<AgentContext>>, RawQuery(query): RawQuery, body: Body) -> Answer {
+pub(super) async fn load(State(agent): State<Arc<AgentContext>>, RawQuery(query): RawQuery, body: Body) -> HandlerResult {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
-    let folder = agent.config.data_dir.as_ref().filter(|_| agent.runtime.kind() == RuntimeKind::Real);
-    let folder = folder.ok_or((StatusCode::UNPROCESSABLE_ENTITY, "its pods are simulated, and need no images".to_owned()))?;
+    let dir = agent.config.data_dir.as_ref().filter(|_| agent.runtime.kind() == RuntimeKind::Real);
+    let dir = dir.ok_or((StatusCode::UNPROCESSABLE_ENTITY, "its pods are simulated, and need no images".to_owned()))?;
     let _turn = ONE_AT_A_TIME.lock().await;
-    let archive = Archive(folder.join(ARCHIVE));
+    let archive = Archive(dir.join(ARCHIVE));
     let received = receive(body, &archive.0).await;
     received.map_err(|error| (StatusCode::UNPROCESSABLE_ENTITY, format!("cannot write {}: {error}", archive.0.display())))?;
-    answer(match values(query.as_deref(), "as").first() {
+    respond(match values(query.as_deref(), "as").first() {
         Some(name) => agent.runtime.load_image(&archive.0, name).await.map(|image| vec![image]),
         None => agent.runtime.load_images(&archive.0, &values(query.as_deref(), "name")).await,
     })

@@ -24,7 +24,7 @@ pub async fn has_services(names: &[String]) -> bool {
     names.iter().all(|name| units.lines().any(|unit| unit.strip_suffix(".service") == Some(name)))
 }
 
-/// The entries, or journalctl's complaint about a filter. The program ends when the body is dropped.
+/// The entries, or journalctl's problem about a filter. The program ends when the body is dropped.
 pub fn entries(services: &[String], filters: &[String]) -> io::Result<Body> {
     let (reader, writer) = io::pipe()?;
     let units = services.iter().map(|name| format!("--unit={name}"));

@@ -1,5 +1,5 @@
-//! `GET /logs/…`: the files in the node's `/var/log`, and the logs of its services. Unlike with the kubelet, links cannot lead out
-//! of that directory: pods that collect logs can often write there.
+//! `GET /logs/…`: the files in the node's `/var/log`, and the logs of its services. Unlike with the kubelet, links cannot lead
+//! out of that directory: pods that collect logs can often write there.
 
 use std::{
     fmt::Write,
@@ -28,7 +28,7 @@ use super::{
     journal,
     log_query::{self, LogQuery},
 };
-use crate::{capacity::machine::Machine, context::AgentContext, log::folders::LogFolders};
+use crate::{capacity::machine::Machine, context::AgentContext, log::dirs::LogDirs};
 
 const ESCAPED_IN_LINKS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
@@ -81,16 +81,16 @@ async fn logs_of_services(agent: Arc<AgentContext>, names: Vec<String>, filters:
         return Ok((StatusCode::NOT_ACCEPTABLE, text).into_response());
     }
     let files = blocking(move || {
-        let folders = agent.logs.as_ref().ok_or(io::ErrorKind::NotFound)?;
-        names.iter().map(|name| file_of_service(folders, name)).collect()
+        let dirs = agent.logs.as_ref().ok_or(io::ErrorKind::NotFound)?;
+        names.iter().map(|name| file_of_service(dirs, name)).collect()
     });
     Ok(plain_text(content_of(files.await?)))
 }
 
 /// The kubelet tries these paths for a service that does not log to the journal.
-fn file_of_service(folders: &LogFolders, name: &str) -> io::Result<File> {
+fn file_of_service(dirs: &LogDirs, name: &str) -> io::Result<File> {
     for path in [name.to_owned(), format!("{name}.log"), format!("{name}/{name}.log")] {
-        match open(folders, &path) {
+        match open(dirs, &path) {
             Ok(Entry::File(file)) => return Ok(file),
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             Ok(Entry::Listing(_)) | Err(_) => {}
@@ -107,10 +107,10 @@ fn plain_text(body: Body) -> Response {
     ([(header::CONTENT_TYPE, "text/plain; charset=utf-8"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")], body).into_response()
 }
 
-fn open(folders: &LogFolders, path: &str) -> io::Result<Entry> {
-    let root = folders.root();
+fn open(dirs: &LogDirs, path: &str) -> io::Result<Entry> {
+    let root = dirs.root();
     // The links in `containers` are absolute. The kernel checks their targets like any other path.
-    let target = fs::read_link(root.join(path)).map(|target| folders.host_path(&target)).unwrap_or_default();
+    let target = fs::read_link(root.join(path)).map(|target| dirs.host_path(&target)).unwrap_or_default();
     let relative = Path::new(".").join(target.strip_prefix(root).unwrap_or(Path::new(path)));
     let how = OpenHow::new().flags(OFlag::O_PATH | OFlag::O_CLOEXEC).resolve(ResolveFlag::RESOLVE_BENEATH);
     let refuse = |why| Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
@@ -125,9 +125,9 @@ fn open(folders: &LogFolders, path: &str) -> io::Result<Entry> {
     }
 }
 
-fn listing(folder: &Path) -> io::Result<String> {
+fn listing(dir: &Path) -> io::Result<String> {
     let mut entries = Vec::new();
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(dir)? {
         let entry = entry?;
         entries.push((entry.file_name().to_string_lossy().into_owned(), if entry.file_type()?.is_dir() { "/" } else { "" }));
     }
@@ -150,27 +150,27 @@ mod tests {
     #[test]
     fn a_service_without_a_journal_has_a_file_of_its_name() {
         let data = tempfile::tempdir().unwrap();
-        let folders = LogFolders::new(data.path(), Machine::Shared);
-        fs::create_dir_all(folders.root().join("audit")).unwrap();
+        let dirs = LogDirs::new(data.path(), Machine::Shared);
+        fs::create_dir_all(dirs.root().join("audit")).unwrap();
         for (name, path) in [("syslog", "syslog"), ("dpkg", "dpkg.log"), ("audit", "audit/audit.log")] {
-            fs::write(folders.root().join(path), path).unwrap();
-            assert_eq!(io::read_to_string(file_of_service(&folders, name).unwrap()).unwrap(), path);
+            fs::write(dirs.root().join(path), path).unwrap();
+            assert_eq!(io::read_to_string(file_of_service(&dirs, name).unwrap()).unwrap(), path);
         }
-        assert_eq!(file_of_service(&folders, "none").unwrap_err().kind(), io::ErrorKind::NotFound);
+        assert_eq!(file_of_service(&dirs, "none").unwrap_err().kind(), io::ErrorKind::NotFound);
     }
 
     #[test]
-    fn only_files_in_the_folder_are_served() {
+    fn only_files_in_the_directory_are_served() {
         let data = tempfile::tempdir().unwrap();
-        let folders = LogFolders::new(data.path(), Machine::Shared);
-        let root = folders.root();
+        let dirs = LogDirs::new(data.path(), Machine::Shared);
+        let root = dirs.root();
         fs::create_dir_all(root.join("pods")).unwrap();
         fs::write(root.join("pods/<a>.log"), "line").unwrap();
         fs::write(data.path().join("key"), "secret").unwrap();
         symlink("/var/log/pods/<a>.log", root.join("link")).unwrap();
         symlink(data.path().join("key"), root.join("out")).unwrap();
         symlink("/var/log/../key", root.join("around")).unwrap();
-        let read = |path: &str| match open(&folders, path) {
+        let read = |path: &str| match open(&dirs, path) {
             Ok(Entry::Listing(text)) => Ok(text),
             Ok(Entry::File(file)) => Ok(io::read_to_string(file).unwrap()),
             Err(error) => Err(error.kind()),

@@ -1,4 +1,5 @@
-//! `GET /podMetrics?metric=…&selector=…&uids=a,b`: one custom metric of some pods. The answer has a result for each uid, in order.
+//! `GET /podMetrics?metric=…&selector=…&uids=a,b`: one custom metric of some pods. The response has a result for each uid, in
+//! order.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -15,7 +16,7 @@ use super::query::decode_query;
 use crate::{
     context::AgentContext,
     pod::{model, observed::ObservedPod},
-    pod_metrics::{Metric, Sample, Scraper, Target},
+    pod_metrics::{Metric, Sample, ScrapeTarget, Scraper},
 };
 
 /// Shorter than a master waits, so that a slow pod does not hide the others.
@@ -49,6 +50,6 @@ async fn sample(agent: &AgentContext, scraper: &Scraper, uid: &str, metric: &Met
     let observed = ObservedPod::new(sandboxes, containers);
     let sandbox = observed.ready_sandbox().ok_or("the pod is not running")?;
     let address = if model::host_network(&pod) { agent.facts.node_ips.first() } else { sandbox.addresses.first() };
-    let target = Target::of(&pod, *address.ok_or("the pod has no address")?)?;
+    let target = ScrapeTarget::of(&pod, *address.ok_or("the pod has no address")?)?;
     scraper.sample(uid, &target, metric).await
 }

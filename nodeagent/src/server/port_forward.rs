@@ -36,7 +36,7 @@ pub(super) async fn port_forward(
     Extension(streams): Extension<OpenStreams>,
     mut request: Request,
 ) -> Response {
-    let answer: Result<Response, Refusal> = async {
+    let reply: Result<Response, Refusal> = async {
         let query = decode_query(request.uri().query().unwrap_or_default());
         let ports: Vec<&str> = query.iter().filter(|(name, _)| name == "port").map(|(_, value)| value.as_str()).collect();
         let (pod, observed) = observe_pod(&agent, &namespace, &name).await?;
@@ -53,5 +53,5 @@ pub(super) async fn port_forward(
         Ok(response.map(|()| Body::empty()))
     }
     .await;
-    answer.unwrap_or_else(|refusal| refusal.map(Body::from))
+    reply.unwrap_or_else(|refusal| refusal.map(Body::from))
 }

@@ -1,5 +1,5 @@
 //! Asks the API server who owns a token (TokenReview) and what a user may do with this node (SubjectAccessReview), and remembers
-//! the answers for a short time.
+//! the responses for a short time.
 
 use std::{collections::HashMap, fmt::Debug, time::Duration};
 
@@ -16,8 +16,8 @@ use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 
 /// How long a revoked token or role still works here, and how long a new role can take.
-const ANSWER_LIFETIME: SignedDuration = SignedDuration::from_secs(30);
-const CACHED_ANSWERS_LIMIT: usize = 256;
+const RESPONSE_LIFETIME: SignedDuration = SignedDuration::from_secs(30);
+const CACHED_RESPONSES_LIMIT: usize = 256;
 /// Everybody can make the agent ask for a review. That must not delay its heartbeats.
 const CONCURRENT_REVIEWS: usize = 2;
 /// Includes the wait for a permit.
@@ -35,10 +35,10 @@ pub(super) struct Reviews {
     client: Client,
     node: String,
     permits: Semaphore,
-    owners: Answers<UserInfo>,
+    owners: Responses<UserInfo>,
     /// Separate from `owners`, so that invented tokens cannot displace valid ones.
-    invalid_tokens: Answers<()>,
-    decisions: Answers<bool>,
+    invalid_tokens: Responses<()>,
+    decisions: Responses<bool>,
 }
 
 impl Reviews {
@@ -48,9 +48,9 @@ impl Reviews {
             client,
             node,
             permits,
-            owners: Answers::default(),
-            invalid_tokens: Answers::default(),
-            decisions: Answers::default(),
+            owners: Responses::default(),
+            invalid_tokens: Responses::default(),
+            decisions: Responses::default(),
         }
     }
 
@@ -95,34 +95,34 @@ impl Reviews {
     where
         Review: Resource<DynamicType = ()> + Clone + Debug + Serialize + DeserializeOwned,
     {
-        let answer = async {
+        let response = async {
             let _permit = self.permits.acquire().await;
             Api::all(self.client.clone()).create(&PostParams::default(), &review).await.map_err(Box::new)
         };
-        Ok(tokio::time::timeout(REVIEW_TIMEOUT, answer).await??)
+        Ok(tokio::time::timeout(REVIEW_TIMEOUT, response).await??)
     }
 }
 
-/// Recent answers with their time, by the hash of the question: a token is large and secret.
+/// Recent responses with their time, by the hash of the question: a token is large and secret.
 #[derive(Default)]
-struct Answers<T>(Mutex<HashMap<[u8; 32], (Timestamp, T)>>);
+struct Responses<T>(Mutex<HashMap<[u8; 32], (Timestamp, T)>>);
 
-impl<T: Clone> Answers<T> {
+impl<T: Clone> Responses<T> {
     fn get(&self, question: &str, now: Timestamp) -> Option<T> {
         let key: [u8; 32] = Sha256::digest(question).into();
-        let (asked_at, answer) = self.0.lock().get(&key)?.clone();
+        let (asked_at, response) = self.0.lock().get(&key)?.clone();
         // The clock may have been set back.
-        (now.duration_since(asked_at).abs() < ANSWER_LIFETIME).then_some(answer)
+        (now.duration_since(asked_at).abs() < RESPONSE_LIFETIME).then_some(response)
     }
 
-    fn insert(&self, question: &str, answer: T, now: Timestamp) {
+    fn insert(&self, question: &str, response: T, now: Timestamp) {
         let key = Sha256::digest(question).into();
-        let mut answers = self.0.lock();
-        answers.insert(key, (now, answer));
-        if answers.len() > CACHED_ANSWERS_LIMIT
-            && let Some((&oldest, _)) = answers.iter().min_by_key(|(_, (asked_at, _))| *asked_at)
+        let mut responses = self.0.lock();
+        responses.insert(key, (now, response));
+        if responses.len() > CACHED_RESPONSES_LIMIT
+            && let Some((&oldest, _)) = responses.iter().min_by_key(|(_, (asked_at, _))| *asked_at)
         {
-            answers.remove(&oldest);
+            responses.remove(&oldest);
         }
     }
 }
@@ -137,7 +137,7 @@ mod tests {
     const START: Timestamp = Timestamp::UNIX_EPOCH;
 
     #[tokio::test]
-    async fn an_answer_is_reused_for_the_same_question_until_it_is_old_and_an_error_never() {
+    async fn an_response_is_reused_for_the_same_question_until_it_is_old_and_an_error_never() {
         let api = FakeApi::default();
         let reviews = Reviews::new(api.client(), "n1".to_owned());
         let allows = async |name: &str, subresource, now| {
@@ -149,20 +149,20 @@ mod tests {
         assert_eq!(allows("jane", "metrics", START).await, None);
         assert_eq!(allows("jane", "metrics", START).await, Some(true));
         api.add_when_created("subjectaccessreviews", json!({ "status": { "allowed": false } }));
-        assert_eq!(allows("jane", "metrics", START + ANSWER_LIFETIME / 2).await, Some(true));
+        assert_eq!(allows("jane", "metrics", START + RESPONSE_LIFETIME / 2).await, Some(true));
         assert_eq!(allows("jane", "proxy", START).await, Some(false));
         assert_eq!(allows("john", "metrics", START).await, Some(false));
-        assert_eq!(allows("jane", "metrics", START + ANSWER_LIFETIME).await, Some(false));
+        assert_eq!(allows("jane", "metrics", START + RESPONSE_LIFETIME).await, Some(false));
     }
 
     #[test]
     fn a_full_cache_drops_its_oldest_answer() {
-        let answers = Answers::default();
-        let later = START + ANSWER_LIFETIME / 2;
-        answers.insert("oldest", (), START);
-        for number in 0..CACHED_ANSWERS_LIMIT {
-            answers.insert(&number.to_string(), (), later);
+        let responses = Responses::default();
+        let later = START + RESPONSE_LIFETIME / 2;
+        responses.insert("oldest", (), START);
+        for number in 0..CACHED_RESPONSES_LIMIT {
+            responses.insert(&number.to_string(), (), later);
         }
-        assert_eq!((answers.get("oldest", later), answers.get("0", later)), (None, Some(())));
+        assert_eq!((responses.get("oldest", later), responses.get("0", later)), (None, Some(())));
     }
 }

@@ -114,13 +114,13 @@ mod tests {
 
     #[test]
     fn only_regular_files_of_the_volume_are_read() {
-        let folder = tempfile::tempdir().unwrap();
-        let volume = folder.path().join("volume");
+        let dir = tempfile::tempdir().unwrap();
+        let volume = dir.path().join("volume");
         fs::create_dir(&volume).unwrap();
-        fs::write(folder.path().join("env"), "outside").unwrap();
+        fs::write(dir.path().join("env"), "outside").unwrap();
         fs::write(volume.join("env"), "inside").unwrap();
         symlink("../env", volume.join("up")).unwrap();
-        symlink(folder.path().join("env"), volume.join("absolute")).unwrap();
+        symlink(dir.path().join("env"), volume.join("absolute")).unwrap();
         nix::unistd::mkfifo(&volume.join("fifo"), nix::sys::stat::Mode::S_IRWXU).unwrap();
         assert_eq!(read(&volume, "up").unwrap(), "inside");
         assert!(read(&volume, "absolute").is_err());

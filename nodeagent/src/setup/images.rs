@@ -255,8 +255,8 @@ impl ImageRequest<'_> {
         &self,
         change: impl FnOnce(PullRecords<'_>) -> io::Result<()> + Send + 'static,
     ) -> Result<(), RuntimeError> {
-        let Some(folder) = self.agent.config.pull_records.clone() else { return Ok(()) };
-        let changed = blocking(move || change(PullRecords(&folder))).await;
+        let Some(dir) = self.agent.config.pull_records.clone() else { return Ok(()) };
+        let changed = blocking(move || change(PullRecords(&dir))).await;
         changed.map_err(|cause| RuntimeError::Io { context: "failed to record the pull".to_owned(), cause })
     }
 

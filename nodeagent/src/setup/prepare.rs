@@ -22,7 +22,7 @@ use super::{bandwidth, dns, dns::PodDns, environment::environment, hosts, user_n
 use crate::{
     capacity::machine::Machine,
     context::AgentContext,
-    drivers::folder,
+    drivers::dir,
     log,
     pod::{
         downward_api::DownwardApi,
@@ -51,7 +51,7 @@ pub fn sandbox_config(agent: &AgentContext, pod: &Pod, attempt: u32) -> SandboxC
     let class = qos_class(pod).cgroup_parent().map(|class| format!("{class}/")).unwrap_or_default();
     let sysctls = spec.security_context.as_ref().and_then(|context| context.sysctls.as_deref()).unwrap_or_default();
     let ports = model::all_slots(pod).into_iter().flat_map(|slot| slot.container.ports.clone().unwrap_or_default());
-    let users_folder = agent.config.data_dir.as_deref().filter(|_| spec.host_users == Some(false));
+    let users_dir = agent.config.data_dir.as_deref().filter(|_| spec.host_users == Some(false));
     let selinux = spec.security_context.as_ref().and_then(|context| context.se_linux_options.clone());
     SandboxConfig {
         attempt,
@@ -62,8 +62,8 @@ pub fn sandbox_config(agent: &AgentContext, pod: &Pod, attempt: u32) -> SandboxC
         share_process_namespace: spec.share_process_namespace.unwrap_or(false),
         dns: Some(pod_dns(agent, pod).config),
         sysctls: sysctls.iter().map(|sysctl| (sysctl.name.clone(), sysctl.value.clone())).collect(),
-        volumes_directory: agent.config.data_dir.as_deref().and_then(|folder| volumes_directory(folder, pod)),
-        log_directory: agent.config.data_dir.as_deref().map(|folder| log::pod_directory(folder, &identity)).unwrap_or_default(),
+        volumes_directory: agent.config.data_dir.as_deref().and_then(|dir| volumes_directory(dir, pod)),
+        log_directory: agent.config.data_dir.as_deref().map(|dir| log::pod_directory(dir, &identity)).unwrap_or_default(),
         labels: pod.metadata.labels.clone().unwrap_or_default(),
         annotations: pod.metadata.annotations.clone().unwrap_or_default(),
         cgroup_parent: format!("{class}pod{}", identity.uid),
@@ -72,19 +72,19 @@ pub fn sandbox_config(agent: &AgentContext, pod: &Pod, attempt: u32) -> SandboxC
         bandwidth: bandwidth::of(pod).unwrap_or_default(),
         runtime_handler: String::new(),
         privileged: security::of_all_containers(pod).iter().any(|container| container.privileged),
-        user_namespace: users_folder.and_then(|folder| user_namespace::of(folder, &identity.uid)),
+        user_namespace: users_dir.and_then(|dir| user_namespace::of(dir, &identity.uid)),
         selinux: selinux.and_then(security::selinux_label),
         pod: identity,
         resources: resources::pod_resources(pod),
     }
 }
 
-/// The folder of the pod's volumes. `None` if a hostPath volume gives the pod access to the folders of other pods.
+/// The directory of the pod's volumes. `None` if a hostPath volume gives the pod access to the directories of other pods.
 fn volumes_directory(data_dir: &Path, pod: &Pod) -> Option<PathBuf> {
     let all = pods_directory(data_dir);
     let spec = model::spec(pod);
     let sources = spec.volumes.iter().flatten().filter_map(|volume| volume.host_path.as_ref());
-    let mut host_paths = sources.map(|source| folder::host_path(data_dir, Path::new(&source.path)));
+    let mut host_paths = sources.map(|source| dir::host_path(data_dir, Path::new(&source.path)));
     let sees_others = host_paths.any(|path| all.starts_with(&path) || path.starts_with(&all));
     (!sees_others).then(|| pod_directory(data_dir, &model::identity(pod).uid))
 }
@@ -132,7 +132,7 @@ pub fn addresses(agent: &AgentContext, pod: &Pod, observed: &ObservedPod) -> Vec
     observed.ready_sandbox().map(|sandbox| sandbox.addresses.iter().map(ToString::to_string).collect()).unwrap_or_default()
 }
 
-/// Makes or updates the pod's volumes. An agent without a data folder makes none.
+/// Makes or updates the pod's volumes. An agent without a data directory makes none.
 pub async fn volumes(
     agent: &Arc<AgentContext>,
     pod: &Arc<Pod>,
@@ -208,7 +208,7 @@ pub fn container_config(agent: &AgentContext, from: &ContainerInputs) -> Result<
         image: container.image.clone().unwrap_or_default(),
         command: expand_all(&container.command),
         args: expand_all(&container.args),
-        working_directory: container.working_dir.clone().filter(|folder| !folder.is_empty()),
+        working_directory: container.working_dir.clone().filter(|dir| !dir.is_empty()),
         mounts: mounts(agent, from, container, &variables)?,
         devices: devices(agent, from, container)?,
         host_devices: Vec::new(),
@@ -291,16 +291,16 @@ fn mounts(
         });
     }
     let identity = model::identity(&from.pod);
-    let folder = pod_directory(data_dir, &identity.uid);
+    let dir = pod_directory(data_dir, &identity.uid);
     let failed = |what: &str, error: io::Error| format!("failed to create the {what} of container {:?}: {error}", container.name);
     let is_free = |path: &str, mounts: &[Mount]| !mounts.iter().any(|mount| mount.container_path == Path::new(path));
     if is_free("/etc/hosts", &mounts) {
-        let file = hosts_file(agent, from, &folder).map_err(|error| failed("hosts file", error))?;
+        let file = hosts_file(agent, from, &dir).map_err(|error| failed("hosts file", error))?;
         mounts.push(file_mount(file, "/etc/hosts"));
     }
     let log = container.termination_message_path.as_deref().filter(|path| !path.is_empty()).unwrap_or("/dev/termination-log");
     if is_free(log, &mounts) {
-        let file = termination_log(&folder, &container.name, from.attempt);
+        let file = termination_log(&dir, &container.name, from.attempt);
         create_termination_log(&file).map_err(|error| failed("termination log", error))?;
         mounts.push(file_mount(file, log));
     }
@@ -333,11 +333,11 @@ fn sub_path(wanted: &VolumeMount, variables: &BTreeMap<&str, &str>) -> Result<Op
     }
 }
 
-fn hosts_file(agent: &AgentContext, from: &ContainerInputs, folder: &Path) -> io::Result<PathBuf> {
+fn hosts_file(agent: &AgentContext, from: &ContainerInputs, dir: &Path) -> io::Result<PathBuf> {
     let node_hosts = if model::host_network(&from.pod) { node_hosts(agent) } else { String::new() };
     let text = hosts::content(&from.pod, &from.pod_ips, &agent.config.cluster_domain, &node_hosts);
-    fs::create_dir_all(folder)?;
-    let path = folder.join(HOSTS_FILE);
+    fs::create_dir_all(dir)?;
+    let path = dir.join(HOSTS_FILE);
     // The file is only written if it has changed, as running containers have mounted it.
     if fs::read_to_string(&path).ok().as_deref() != Some(text.as_str()) {
         fs::write(&path, text)?;
@@ -356,13 +356,13 @@ fn node_hosts(agent: &AgentContext) -> String {
 }
 
 /// The path of a container instance's termination log on the node. The kubelet's names also have eight hexadecimal digits.
-pub fn termination_log(pod_folder: &Path, container: &str, attempt: u32) -> PathBuf {
-    pod_folder.join(TERMINATION_LOGS).join(container).join(format!("{attempt:08x}"))
+pub fn termination_log(pod_dir: &Path, container: &str, attempt: u32) -> PathBuf {
+    pod_dir.join(TERMINATION_LOGS).join(container).join(format!("{attempt:08x}"))
 }
 
 fn create_termination_log(path: &Path) -> io::Result<()> {
-    if let Some(folder) = path.parent() {
-        fs::create_dir_all(folder)?;
+    if let Some(dir) = path.parent() {
+        fs::create_dir_all(dir)?;
     }
     fs::write(path, "")?;
     // The container's user may be any, so all users may write.
@@ -376,7 +376,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pods_with_access_to_the_folder_of_all_pods_have_no_volumes_directory() {
+    fn pods_with_access_to_the_directory_of_all_pods_have_no_volumes_directory() {
         for (path, expected) in [
             ("/var/log", Some("/data/pods/u")),
             ("/", None),

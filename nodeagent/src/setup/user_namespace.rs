@@ -1,5 +1,5 @@
 //! Gives each pod with `hostUsers: false` user and group numbers that no other pod of the node has (KEP-127). They are written
-//! into the pod's folder, and are free again when that is removed.
+//! into the pod's directory, and are free again when that is removed.
 
 use std::{collections::BTreeSet, fs, io, path::Path};
 
@@ -36,9 +36,9 @@ pub fn allocate(data_dir: &Path, uid: &str) -> io::Result<IdRange> {
     let mut candidates = (0..RANGES).map(|step| FIRST_ID + (start + step) % RANGES * IDS_PER_POD);
     let first = candidates.find(|first| !taken.contains(first)).ok_or_else(|| io::Error::other("all ranges are in use"))?;
     let range = IdRange { first, length: IDS_PER_POD };
-    let folder = pod_directory(data_dir, uid);
-    fs::create_dir_all(&folder)?;
-    write_atomically(&folder.join(FILE), &serde_json::to_vec(&range)?)?;
+    let dir = pod_directory(data_dir, uid);
+    fs::create_dir_all(&dir)?;
+    write_atomically(&dir.join(FILE), &serde_json::to_vec(&range)?)?;
     Ok(range)
 }
 
@@ -48,12 +48,12 @@ mod tests {
 
     #[test]
     fn a_pod_keeps_its_range_and_shares_it_with_no_other() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         // Both uids start their search at the same range.
-        let first = allocate(folder.path(), "Aa").unwrap();
-        let second = allocate(folder.path(), "BB").unwrap();
+        let first = allocate(dir.path(), "Aa").unwrap();
+        let second = allocate(dir.path(), "BB").unwrap();
         assert_eq!(second.first, first.first + IDS_PER_POD);
-        assert_eq!(allocate(folder.path(), "Aa").unwrap(), first);
-        assert_eq!(of(folder.path(), "other"), None);
+        assert_eq!(allocate(dir.path(), "Aa").unwrap(), first);
+        assert_eq!(of(dir.path(), "other"), None);
     }
 }

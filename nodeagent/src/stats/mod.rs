@@ -1,4 +1,4 @@
-//! What the node and its pods use. `sampler` reads CPU, memory and network, and `storage` measures folders. Eviction and the
+//! What the node and its pods use. `sampler` reads CPU, memory and network, and `storage` measures directories. Eviction and the
 //! kubelet's formats (`summary`, `series`) all build on these two.
 
 pub mod cache;

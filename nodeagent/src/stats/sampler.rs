@@ -1,4 +1,4 @@
-//! Takes samples on request. In between it reads only one CPU counter for each cgroup, so that every answer has recent rates.
+//! Takes samples on request. In between it reads only one CPU counter for each cgroup, so that every response has recent rates.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},

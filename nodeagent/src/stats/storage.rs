@@ -1,4 +1,4 @@
-//! What pods have written: writable layers, logs and volumes. Folders are only measured when somebody asks.
+//! What pods have written: writable layers, logs and volumes. Directories are only measured when somebody asks.
 
 use std::{
     collections::BTreeMap,
@@ -94,11 +94,11 @@ impl StorageMeter {
 
     pub async fn disks(&self) -> Disks {
         let disk = |path: &Path| Some(Disk { device: path.metadata().ok()?.dev(), space: file_system(path).ok()? });
-        let folders = self.runtime.storage_folders().await;
+        let dirs = self.runtime.storage_dirs().await;
         Disks {
             node: self.data_dir.as_deref().and_then(disk),
-            images: folders.as_ref().and_then(|folders| disk(&folders.images)),
-            writable_layers: folders.and_then(|folders| disk(&folders.writable_layers)),
+            images: dirs.as_ref().and_then(|dirs| disk(&dirs.images)),
+            writable_layers: dirs.and_then(|dirs| disk(&dirs.writable_layers)),
         }
     }
 
@@ -139,9 +139,9 @@ async fn measure_ephemeral(runtime: Arc<dyn Runtime>, data_dir: PathBuf, pod: Po
         for (name, container) in &mut containers {
             container.logs = tree_usage(&log::pod_directory(&data_dir, &pod).join(name)).unwrap_or_default();
         }
-        let folder = volume::pod_directory(&data_dir, &pod.uid);
-        let hosts = folder.join(volume::HOSTS_FILE).metadata().map(|file| TreeUsage { bytes: file.len(), inodes: 1 });
-        let other_files = hosts.into_iter().chain(tree_usage(&folder.join(volume::TERMINATION_LOGS))).sum();
+        let dir = volume::pod_directory(&data_dir, &pod.uid);
+        let hosts = dir.join(volume::HOSTS_FILE).metadata().map(|file| TreeUsage { bytes: file.len(), inodes: 1 });
+        let other_files = hosts.into_iter().chain(tree_usage(&dir.join(volume::TERMINATION_LOGS))).sum();
         PodStorage {
             containers,
             volumes: volume::usage::of_pod(&data_dir, &pod.uid, &[Medium::Disk, Medium::Memory]),

@@ -1,5 +1,5 @@
-//! Writes files that all change at the same moment (`pkg/volume/util/atomic_writer.go`). The real files are in a folder with a
-//! time in its name. `..data` is a symlink to that folder, replaced by a rename. What users see are symlinks through `..data`.
+//! Writes files that all change at the same moment (`pkg/volume/util/atomic_writer.go`). The real files are in a directory with a
+//! time in its name. `..data` is a symlink to that directory, replaced by a rename. What users see are symlinks through `..data`.
 
 use std::{
     collections::BTreeSet,
@@ -23,8 +23,8 @@ pub enum Change {
     None,
 }
 
-/// Replaces the files in `target` by those of `payload`, unless they are equal. Calls `prepare` with the folder of the new files
-/// before they become visible, for example to set their group.
+/// Replaces the files in `target` by those of `payload`, unless they are equal. Calls `prepare` with the directory of the new
+/// files before they become visible, for example to set their group.
 ///
 /// # Errors
 /// If a path leads out of the volume, the disk fails, or `prepare` fails.
@@ -50,20 +50,20 @@ pub fn write(
         return Ok(Change::None);
     }
     let name = unused_name(target, now);
-    let folder = target.join(&name);
-    fs::create_dir(&folder)?;
-    fs::set_permissions(&folder, fs::Permissions::from_mode(0o755))?;
+    let dir = target.join(&name);
+    fs::create_dir(&dir)?;
+    fs::set_permissions(&dir, fs::Permissions::from_mode(0o755))?;
     for (path, file) in payload {
-        let path = folder.join(path);
+        let path = dir.join(path);
         if let Some(parent) = path.parent() {
             fs::create_dir_all(parent)?;
         }
-        // Containers see this folder, so the file must not be readable for others at any moment.
+        // Containers see this directory, so the file must not be readable for others at any moment.
         fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&path)?.write_all(&file.data)?;
         chown(&path, file.owner, None)?;
         fs::set_permissions(&path, fs::Permissions::from_mode(file.mode))?;
     }
-    prepare(&folder)?;
+    prepare(&dir)?;
     let new_data = target.join(NEW_DATA);
     match fs::remove_file(&new_data) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -92,18 +92,18 @@ fn unused_name(target: &Path, now: Timestamp) -> String {
     name
 }
 
-/// Whether the folder has exactly these files, with this content and these modes.
-fn has_files(folder: &Path, payload: &Payload) -> io::Result<bool> {
+/// Whether the directory has exactly these files, with this content and these modes.
+fn has_files(dir: &Path, payload: &Payload) -> io::Result<bool> {
     // Empty files without permissions are the mount points of `nested`.
     let is_mount_point = |path: &Path| {
-        let metadata = fs::metadata(folder.join(path));
+        let metadata = fs::metadata(dir.join(path));
         !payload.contains_key(path) && metadata.is_ok_and(|file| file.len() == 0 && file.permissions().mode() & 0o777 == 0)
     };
-    if !files_under(folder, Path::new(""))?.iter().filter(|path| !is_mount_point(path)).eq(payload.keys()) {
+    if !files_under(dir, Path::new(""))?.iter().filter(|path| !is_mount_point(path)).eq(payload.keys()) {
         return Ok(false);
     }
     for (path, file) in payload {
-        let path = folder.join(path);
+        let path = dir.join(path);
         if fs::metadata(&path)?.permissions().mode() & 0o777 != file.mode || fs::read(&path)? != file.data {
             return Ok(false);
         }
@@ -111,9 +111,9 @@ fn has_files(folder: &Path, payload: &Payload) -> io::Result<bool> {
     Ok(true)
 }
 
-fn files_under(folder: &Path, relative: &Path) -> io::Result<BTreeSet<PathBuf>> {
+fn files_under(dir: &Path, relative: &Path) -> io::Result<BTreeSet<PathBuf>> {
     let mut files = BTreeSet::new();
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let path = relative.join(entry.file_name());
         if entry.file_type()?.is_dir() {
@@ -174,8 +174,8 @@ mod tests {
         Timestamp::from_second(second).unwrap()
     }
 
-    fn visible(folder: &Path) -> Vec<String> {
-        let names = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    fn visible(dir: &Path) -> Vec<String> {
+        let names = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
         let mut names: Vec<String> = names.filter(|name| !name.starts_with("..")).collect();
         names.sort();
         names
@@ -183,8 +183,8 @@ mod tests {
 
     #[test]
     fn all_files_change_together() {
-        let folder = tempfile::tempdir().unwrap();
-        let target = folder.path().join("volume");
+        let dir = tempfile::tempdir().unwrap();
+        let target = dir.path().join("volume");
         assert_eq!(write(&target, &payload(&[("a", "1"), ("sub/b", "2")]), at(1), |_| Ok(())).unwrap(), Change::Written);
         assert_eq!(fs::read_to_string(target.join("a")).unwrap(), "1");
         assert_eq!(fs::read_to_string(target.join("sub/b")).unwrap(), "2");
@@ -200,8 +200,8 @@ mod tests {
 
     #[test]
     fn new_files_are_prepared_before_they_are_visible() {
-        let folder = tempfile::tempdir().unwrap();
-        let target = folder.path().join("volume");
+        let dir = tempfile::tempdir().unwrap();
+        let target = dir.path().join("volume");
         for content in ["1", "2"] {
             let before = fs::read_to_string(target.join("a")).ok();
             let prepare = |made: &Path| {
@@ -216,10 +216,10 @@ mod tests {
 
     #[test]
     fn a_path_cannot_leave_the_volume() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         for path in ["../x", "/etc/passwd", "..data", "a/../../b", ""] {
-            assert!(write(folder.path(), &payload(&[(path, "")]), at(1), |_| Ok(())).is_err(), "{path}");
+            assert!(write(dir.path(), &payload(&[(path, "")]), at(1), |_| Ok(())).is_err(), "{path}");
         }
-        assert!(visible(folder.path()).is_empty());
+        assert!(visible(dir.path()).is_empty());
     }
 }

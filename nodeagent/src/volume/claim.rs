@@ -68,8 +68,8 @@ impl Claims<'_> {
         check_volume(&persistent, &claim, &node)?;
         let translated = translate_object(&persistent).transpose().map_err(|error| error.to_string())?;
         let mut spec = Box::new(translated.or_else(|| persistent.spec.clone()).unwrap_or_default());
-        if let Some(folder) = self.provisioner.prepare(&persistent, &claim).await? {
-            spec.local.get_or_insert_default().path = folder.to_string_lossy().into_owned();
+        if let Some(dir) = self.provisioner.prepare(&persistent, &claim).await? {
+            spec.local.get_or_insert_default().path = dir.to_string_lossy().into_owned();
         }
         let group = persistent.annotations().get(GROUP_ANNOTATION).and_then(|group| group.parse().ok());
         Ok(ClaimedVolume { claim_name: name.to_owned(), volume_name: volume_name.to_owned(), spec, group })

@@ -1,5 +1,5 @@
-//! The two paths at which other programs find a pod's raw block volume (`MapBlockVolume` in `pkg/volume/util`). Containers get the
-//! device without them. All calls block.
+//! The two paths at which other programs find a pod's raw block volume (`MapBlockVolume` in `pkg/volume/util`). Containers get
+//! the device without them. All calls block.
 
 use std::{
     fs::{self, File},
@@ -11,7 +11,7 @@ use std::{
 use trireme_containers::mounts::is_mount_point;
 
 use super::{VOLUME_DEVICES, mount, mount_point, pod_directory};
-use crate::drivers::folder::path_in_pods;
+use crate::drivers::dir::path_in_pods;
 
 pub struct DeviceMap {
     data_dir: PathBuf,
@@ -22,10 +22,10 @@ pub struct DeviceMap {
 }
 
 impl DeviceMap {
-    /// `kind` is the kubelet's name of the plug-in, and `global_folder` its directory for this PersistentVolume.
-    pub fn new(data_dir: &Path, uid: &str, kind: &str, volume_name: &str, global_folder: &Path) -> Self {
+    /// `kind` is the kubelet's name of the plug-in, and `global_dir` its directory for this PersistentVolume.
+    pub fn new(data_dir: &Path, uid: &str, kind: &str, volume_name: &str, global_dir: &Path) -> Self {
         let link = pod_directory(data_dir, uid).join(VOLUME_DEVICES).join(format!("kubernetes.io~{kind}")).join(volume_name);
-        Self { data_dir: data_dir.to_owned(), link, bind: global_folder.join(uid) }
+        Self { data_dir: data_dir.to_owned(), link, bind: global_dir.join(uid) }
     }
 
     pub fn create(&self, device: &Path) -> io::Result<()> {
@@ -34,8 +34,8 @@ impl DeviceMap {
     }
 
     fn point_to(&self, device: &Path) -> io::Result<()> {
-        for folder in [self.link.parent(), self.bind.parent()].into_iter().flatten() {
-            fs::create_dir_all(folder)?;
+        for dir in [self.link.parent(), self.bind.parent()].into_iter().flatten() {
+            fs::create_dir_all(dir)?;
         }
         // The programs that follow the link run in pods.
         let target = path_in_pods(&self.data_dir, device);

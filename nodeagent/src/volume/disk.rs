@@ -61,7 +61,7 @@ fn format(device: &Path, file_system: &str) -> io::Result<String> {
     Ok(file_system.to_owned())
 }
 
-/// Returns the output of a program. The exit codes in `harmless` count as success if it has no complaint.
+/// Returns the output of a program. The exit codes in `harmless` count as success if it has no problem.
 pub fn run(program: &str, options: &[&str], paths: &[&Path], harmless: &[i32]) -> io::Result<String> {
     let output = Command::new(program).args(options).args(paths).output();
     let output = output.map_err(|error| io::Error::other(format!("failed to run {program}: {error}")))?;

@@ -1,4 +1,4 @@
-//! Mounts folders and devices with the `mountOptions` of a PersistentVolume.
+//! Mounts directories and devices with the `mountOptions` of a PersistentVolume.
 
 use std::{fs, io, path::Path};
 
@@ -31,7 +31,7 @@ const INHERITED: [(FsFlags, MsFlags); 4] = [
 
 pub struct MountOptions {
     pub flags: MsFlags,
-    /// For the file system of a device. They have no effect on a folder, as with mount(8).
+    /// For the file system of a device. They have no effect on a directory, as with mount(8).
     others: Vec<String>,
 }
 
@@ -48,8 +48,8 @@ impl MountOptions {
     }
 }
 
-/// Binds a folder, without the mounts in it.
-pub fn folder(source: &Path, target: &Path, options: &MountOptions) -> io::Result<()> {
+/// Binds a directory, without the mounts in it.
+pub fn dir(source: &Path, target: &Path, options: &MountOptions) -> io::Result<()> {
     staged(target, options.flags, |stage| Ok(bind(source, stage)?))
 }
 

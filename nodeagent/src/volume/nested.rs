@@ -13,12 +13,12 @@ use trireme_containers::runtime::Mount;
 use super::payload::Payload;
 use crate::pod::model::all_slots;
 
-/// Creates a folder in the volume for each mount that a container has directly inside it. This must come before the files are
+/// Creates a directory in the volume for each mount that a container has directly inside it. This must come before the files are
 /// written: a mount point among them would go away with their next update.
 ///
 /// # Errors
 /// If the disk fails.
-pub fn create_folders(pod: &Pod, name: &str, volume: &Path, files: &Payload) -> io::Result<()> {
+pub fn create_dirs(pod: &Pod, name: &str, volume: &Path, files: &Payload) -> io::Result<()> {
     for slot in all_slots(pod) {
         let mounts = slot.container.volume_mounts.as_deref().unwrap_or_default();
         let paths: Vec<PathBuf> = mounts.iter().map(|mount| clean(Path::new(&mount.mount_path))).collect();
@@ -27,7 +27,7 @@ pub fn create_folders(pod: &Pod, name: &str, volume: &Path, files: &Payload) -> 
             // A file can be mounted over a file of the volume, which other containers may need.
             let replaces_file = has_sub_path(inner) && files.contains_key(relative);
             if mounts[outer].name == name && !has_sub_path(&mounts[outer]) && !replaces_file {
-                create_folder(&volume.join(relative))?;
+                create_dir(&volume.join(relative))?;
             }
         }
     }
@@ -44,7 +44,7 @@ pub fn complete(mounts: &[Mount], is_projected: impl Fn(usize) -> bool) -> Resul
     for (inner, path) in mounts.iter().zip(&paths) {
         let Some((outer, relative)) = enclosing(&paths, path).filter(|(outer, _)| is_projected(*outer)) else { continue };
         let point = mounts[outer].host_path.join(relative);
-        let created = if inner.host_path.is_dir() { create_folder(&point) } else { create_file(&point) };
+        let created = if inner.host_path.is_dir() { create_dir(&point) } else { create_file(&point) };
         let inner = path.display();
         let outer = paths[outer].display();
         created.map_err(|error| format!("failed to create the mount point {inner} in the volume at {outer}: {error}"))?;
@@ -76,7 +76,7 @@ fn clean(path: &Path) -> PathBuf {
     clean
 }
 
-fn create_folder(path: &Path) -> io::Result<()> {
+fn create_dir(path: &Path) -> io::Result<()> {
     if path.exists() { Ok(()) } else { fs::DirBuilder::new().recursive(true).mode(0o755).create(path) }
 }
 
@@ -88,6 +88,6 @@ fn create_file(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         fs::remove_dir(path)?;
     }
-    path.parent().map_or(Ok(()), create_folder)?;
+    path.parent().map_or(Ok(()), create_dir)?;
     fs::File::options().write(true).create_new(true).mode(0o000).open(path).map(drop)
 }

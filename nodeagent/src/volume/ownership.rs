@@ -16,8 +16,8 @@ use nix::{
 use trireme_containers::files::descriptor;
 
 /// With the setgid bit, so that new files belong to the group, too.
-const FOLDER_ONLY_BITS: u32 = 0o2110;
-const FOLDER_BITS: u32 = FOLDER_ONLY_BITS | 0o660;
+const DIR_ONLY_BITS: u32 = 0o2110;
+const DIR_BITS: u32 = DIR_ONLY_BITS | 0o660;
 /// Each level holds two descriptors. Files below this depth keep their group.
 const MAX_DEPTH: usize = 128;
 
@@ -48,15 +48,15 @@ impl FsGroup {
     }
 
     /// Lets the group read the files that the agent has written.
-    pub fn allow_reading(self, folder: &Path) -> io::Result<()> {
-        self.change_all(&File::open(folder)?, 0o440)
+    pub fn allow_reading(self, dir: &Path) -> io::Result<()> {
+        self.change_all(&File::open(dir)?, 0o440)
     }
 
     /// Lets the group read and write all files of a persistent volume.
     pub fn allow_writing(self, volume: &Path) -> io::Result<()> {
         let change = || {
             let root = File::open(volume)?;
-            if self.policy == ChangePolicy::OnRootMismatch && self.has_access(&root.metadata()?, FOLDER_BITS) {
+            if self.policy == ChangePolicy::OnRootMismatch && self.has_access(&root.metadata()?, DIR_BITS) {
                 return Ok(());
             }
             self.change_all(&root, 0o660)
@@ -79,7 +79,7 @@ impl FsGroup {
         Ok(())
     }
 
-    /// Uses only descriptors, as a pod may replace a name by a link at any time. Changes a folder after its content, so that a
+    /// Uses only descriptors, as a pod may replace a name by a link at any time. Changes a directory after its content, so that a
     /// root that matches proves a complete pass.
     fn change(self, file: &File, file_bits: u32, depth: usize, refusals: &mut Refusals) -> io::Result<()> {
         let metadata = file.metadata()?;
@@ -93,7 +93,7 @@ impl FsGroup {
                 }
             }
         }
-        let bits = if metadata.is_dir() { FOLDER_ONLY_BITS | file_bits } else { file_bits };
+        let bits = if metadata.is_dir() { DIR_ONLY_BITS | file_bits } else { file_bits };
         if self.has_access(&metadata, bits) {
             return Ok(());
         }
@@ -123,7 +123,7 @@ impl Refusals {
     }
 }
 
-/// The mode and the group of a new volume's folder.
+/// The mode and the group of a new volume's directory.
 #[derive(Clone, Copy, Debug)]
 pub struct Access {
     pub mode: u32,
@@ -132,11 +132,11 @@ pub struct Access {
 
 impl Access {
     pub fn new(mode: u32, fs_group: Option<FsGroup>) -> Self {
-        Self { mode: if fs_group.is_some() { mode | FOLDER_BITS } else { mode }, group: fs_group.map(|owner| owner.group) }
+        Self { mode: if fs_group.is_some() { mode | DIR_BITS } else { mode }, group: fs_group.map(|owner| owner.group) }
     }
 
-    /// The folder only gets its name when its owner and mode are set, so that an existing one is complete.
-    pub fn create_folder(self, target: &Path) -> io::Result<()> {
+    /// The directory only gets its name when its owner and mode are set, so that an existing one is complete.
+    pub fn create_dir(self, target: &Path) -> io::Result<()> {
         if target.try_exists()? {
             return Ok(());
         }
@@ -195,7 +195,7 @@ mod tests {
         private_file("outside/file");
         symlink(path("outside"), path("volume/to-folder")).unwrap();
         symlink(path("outside/file"), path("volume/to-file")).unwrap();
-        mount::folder(&path("outside"), &path("volume/mounted"), &MountOptions::parse(&[])).unwrap();
+        mount::dir(&path("outside"), &path("volume/mounted"), &MountOptions::parse(&[])).unwrap();
         apply(7, ChangePolicy::OnRootMismatch);
         mount::unmount(&path("volume/mounted")).unwrap();
         assert_eq!(["volume/folder", "volume/folder/file", "outside/file"].map(access), [(0o2770, 7), (0o660, 7), (0o600, 0)]);

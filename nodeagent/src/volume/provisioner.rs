@@ -1,11 +1,11 @@
 //! The node's half of the built-in provisioner (see [`trireme_placement::local_volumes`]).
 //!
 //! ```text
-//! volumes/<volume>                the data: a file with a file system of the claim's size, or else a folder
+//! volumes/<volume>                the data: a file with a file system of the claim's size, or else a directory
 //! volumes/.claims/<volume>        the uid of the claim that has mounted it last, as in the volume's annotation `CREATED`
 //! volumes/.claims/.size-<volume>  the size of that file system
 //! ```
-//! Only a PersistentVolume that says so makes the agent remove a folder. A missing one never does.
+//! Only a PersistentVolume that says so makes the agent remove a directory. A missing one never does.
 
 use std::{
     fs::{self, DirBuilder, File},
@@ -39,7 +39,7 @@ use super::{PROVISIONER_RECORDS as CLAIMS, record::VolumeRecord, size_limit::Vol
 /// A pod that was deleted by force can outlive its claim.
 const IN_USE_RETRY: Duration = Duration::from_secs(2);
 
-/// The folder of the node's provisioned volumes.
+/// The directory of the node's provisioned volumes.
 pub fn directory(data_dir: &Path) -> PathBuf {
     data_dir.join("volumes")
 }
@@ -75,18 +75,18 @@ impl Provisioner {
         if node != self.node {
             return Err(format!("the volume's data is on node {node}"));
         }
-        let (folder, claim_file) = self.paths(volume);
-        let failed = |error: io::Error| format!("failed to prepare {}: {error}", folder.display());
+        let (dir, claim_file) = self.paths(volume);
+        let failed = |error: io::Error| format!("failed to prepare {}: {error}", dir.display());
         let created = volume.annotations().get(CREATED);
-        if created.is_some() && !folder.try_exists().map_err(failed)? {
+        if created.is_some() && !dir.try_exists().map_err(failed)? {
             return Err(format!(
                 "the volume's directory {} is missing; restore it, or delete the claim to start with an empty one",
-                folder.display()
+                dir.display()
             ));
         }
-        check_last_claim(&folder, &claim_file, [created.map(String::as_str), Some(claim_uid)]).map_err(|why| why.to_string())?;
+        check_last_claim(&dir, &claim_file, [created.map(String::as_str), Some(claim_uid)]).map_err(|why| why.to_string())?;
         let all = directory(&self.data_dir);
-        let own = folder.clone();
+        let own = dir.clone();
         let limit = size_of(volume).filter(|_| self.size_limits == SizeLimits::Enforced);
         if let Some(why) = blocking(move || create(&all, &own, limit)).await.map_err(failed)? {
             let text = format!("The size of this claim is not enforced on node {}: {why}", self.node);
@@ -101,7 +101,7 @@ impl Provisioner {
             let uid = claim_uid.to_owned();
             blocking(move || write_atomically(&claim_file, uid.as_bytes())).await.map_err(failed)?;
         }
-        Ok(Some(folder))
+        Ok(Some(dir))
     }
 
     /// Grows the volumes whose claims have grown, and removes the data of released ones, until `shutdown`.
@@ -138,7 +138,8 @@ impl Provisioner {
     }
 
     async fn reconcile(&self, name: &str) -> Result<Next, ControllerError> {
-        // The watch may be behind, and the policy may be `Retain` by now. A node can get only the volumes of its pods, so it lists.
+        // The watch may be behind, and the policy may be `Retain` by now. A node can get only the volumes of its pods, so it
+        // lists.
         let selection = ListParams::default().labels(&self.selector()).fields(&format!("metadata.name={name}"));
         let listed = self.volumes.list(&selection).await.doing(|| format!("read volume {name}"))?;
         let volume = listed.into_iter().find(|volume| volume.name_any() == name);
@@ -149,7 +150,7 @@ impl Provisioner {
         }
         let provisioner = self.clone();
         let released = volume.clone();
-        match blocking(move || provisioner.remove_folder(&released)).await {
+        match blocking(move || provisioner.remove_dir(&released)).await {
             Ok(Next::Done) => {
                 let annotations = json!({ EMPTIED: discarded_claim(&volume), CREATED: null });
                 let change = json!({ "resourceVersion": volume.resource_version(), "annotations": annotations });
@@ -175,24 +176,24 @@ impl Provisioner {
         }
     }
 
-    fn remove_folder(&self, volume: &PersistentVolume) -> io::Result<Next> {
+    fn remove_dir(&self, volume: &PersistentVolume) -> io::Result<Next> {
         if VolumeRecord::any_of_volume(&self.data_dir, &volume.name_any(), |_, _| true)? {
             return Ok(Next::After(IN_USE_RETRY));
         }
-        let (folder, claim_file) = self.paths(volume);
-        if folder.try_exists()? {
+        let (dir, claim_file) = self.paths(volume);
+        if dir.try_exists()? {
             let known = [volume.annotations().get(CREATED).map(String::as_str), discarded_claim(volume)];
-            check_last_claim(&folder, &claim_file, known).map_err(|why| io::Error::other(format!("{}: {why}", self.node)))?;
-            remove_tree(&folder)?;
+            check_last_claim(&dir, &claim_file, known).map_err(|why| io::Error::other(format!("{}: {why}", self.node)))?;
+            remove_tree(&dir)?;
             // After a power failure, the next claim of a recycled volume must not find the old data.
             File::open(directory(&self.data_dir))?.sync_all()?;
         }
-        VolumeFile(&folder).remove_records()?;
+        VolumeFile(&dir).remove_records()?;
         remove_tree(&claim_file).map(|()| Next::Done)
     }
 
-    /// The volume's folder and the file with its claim. The path in the volume's spec is not used, so that no object can make the
-    /// agent delete anything elsewhere.
+    /// The volume's directory and the file with its claim. The path in the volume's spec is not used, so that no object can make
+    /// the agent delete anything elsewhere.
     fn paths(&self, volume: &PersistentVolume) -> (PathBuf, PathBuf) {
         let all = directory(&self.data_dir);
         (all.join(volume.name_any()), all.join(CLAIMS).join(volume.name_any()))
@@ -211,15 +212,15 @@ impl Provisioner {
 
 /// The node of a provisioned volume. A copy of such a volume with another name is an ordinary `local` one.
 fn provisioned_on(volume: &PersistentVolume) -> Option<&str> {
-    let folder = Path::new(&volume.spec.as_ref()?.local.as_ref()?.path).file_name()?.to_str()?;
-    volume.labels().get(NODE_LABEL).map(String::as_str).filter(|_| folder == volume.name_any() && folder != CLAIMS)
+    let dir = Path::new(&volume.spec.as_ref()?.local.as_ref()?.path).file_name()?.to_str()?;
+    volume.labels().get(NODE_LABEL).map(String::as_str).filter(|_| dir == volume.name_any() && dir != CLAIMS)
 }
 
-/// Refuses a folder whose data belong to none of the `known` claims. A store that was restored from a backup does not know the
+/// Refuses a directory whose data belong to none of the `known` claims. A store that was restored from a backup does not know the
 /// claims that have used the volume since.
-fn check_last_claim(folder: &Path, claim_file: &Path, known: [Option<&str>; 2]) -> io::Result<()> {
-    if folder.try_exists()? && claim_file.try_exists()? && !known.contains(&Some(&fs::read_to_string(claim_file)?)) {
-        return Err(io::Error::other(format!("{} has the data of another claim; move or delete it", folder.display())));
+fn check_last_claim(dir: &Path, claim_file: &Path, known: [Option<&str>; 2]) -> io::Result<()> {
+    if dir.try_exists()? && claim_file.try_exists()? && !known.contains(&Some(&fs::read_to_string(claim_file)?)) {
+        return Err(io::Error::other(format!("{} has the data of another claim; move or delete it", dir.display())));
     }
     Ok(())
 }
@@ -228,8 +229,8 @@ fn size_of(volume: &PersistentVolume) -> Option<u64> {
     u64::try_from(storage_bytes(volume.spec.as_ref()?.capacity.as_ref())).ok().filter(|bytes| *bytes > 0)
 }
 
-/// Creates a volume unless it exists. Returns why it has no size limit although it should. Every user of a pod can write to it. The
-/// other users of the machine cannot reach it.
+/// Creates a volume unless it exists. Returns why it has no size limit although it should. Every user of a pod can write to it.
+/// The other users of the machine cannot reach it.
 fn create(all: &Path, path: &Path, limit: Option<u64>) -> io::Result<Option<String>> {
     static CREATING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
     let _lock = CREATING.lock();
@@ -245,7 +246,7 @@ fn create(all: &Path, path: &Path, limit: Option<u64>) -> io::Result<Option<Stri
         fs::set_permissions(&unfinished, fs::Permissions::from_mode(0o777))?;
         fs::rename(unfinished, path)?;
     }
-    // A database flushes its own files, but not the folders above them.
-    all.ancestors().take(2).try_for_each(|folder| File::open(folder)?.sync_all())?;
+    // A database flushes its own files, but not the directories above them.
+    all.ancestors().take(2).try_for_each(|dir| File::open(dir)?.sync_all())?;
     Ok(failure.map(|error| format!("it needs xfsprogs, XFS and loop devices: {error}")))
 }

@@ -1,5 +1,5 @@
-//! What the agent writes down about each volume of a pod before it mounts it. Tear-down and statistics need only these records, so
-//! they work after a crash and when the pod is gone from the API.
+//! What the agent writes down about each volume of a pod before it mounts it. Tear-down and statistics need only these records,
+//! so they work after a crash and when the pod is gone from the API.
 
 use std::{
     fs, io,
@@ -88,7 +88,7 @@ pub struct Location {
 /// Where the files of a volume are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Medium {
-    /// In the pod's folder. They count as ephemeral storage.
+    /// In the pod's directory. They count as ephemeral storage.
     Disk,
     Memory,
     Persistent,
@@ -127,10 +127,10 @@ impl VolumeRecord {
     /// Does not wait for the disk, which would slow down every pod's start. A power failure also ends all mounts. But a
     /// driver outlives it, so the record of a remote volume does wait.
     pub fn save(&self, data_dir: &Path, uid: &str) -> io::Result<()> {
-        let folder = directory(data_dir, uid);
-        let path = folder.join(&self.name);
+        let dir = directory(data_dir, uid);
+        let path = dir.join(&self.name);
         let unfinished = path.with_extension("new");
-        fs::create_dir_all(folder)?;
+        fs::create_dir_all(dir)?;
         if self.remote.is_some() {
             return write_atomically(&path, &serde_json::to_vec(self)?);
         }

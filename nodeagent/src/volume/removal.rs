@@ -164,7 +164,7 @@ mod tests {
         let disk = data_dir.join("disk");
         let target = volume_directory(&data_dir, "u", "csi", "data").join("mount");
         fs::create_dir(&disk).unwrap();
-        mount::folder(&disk, &target, &MountOptions::parse(&[])).unwrap();
+        mount::dir(&disk, &target, &MountOptions::parse(&[])).unwrap();
 
         let outcome = tear_down(&data_dir, "u").map_err(|error| error.kind());
         let is_mounted = is_mount_point(&target).unwrap();

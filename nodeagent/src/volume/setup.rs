@@ -143,7 +143,7 @@ mod tests {
 
     #[test]
     fn volumes_are_created_and_removed() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let pod: Pod = serde_json::from_value(json!({
             "metadata": { "name": "web", "labels": { "a": "b" } },
             "spec": { "containers": [], "volumes": [
@@ -157,7 +157,7 @@ mod tests {
         .unwrap();
         let referenced = ReferencedData::default();
         let setup = VolumeContext {
-            data_dir: folder.path(),
+            data_dir: dir.path(),
             uid: "u",
             machine: Machine::Own,
             downward: DownwardApi { pod: &pod, capacity: CAPACITY, host_ips: &[], pod_ips: &[] },
@@ -184,20 +184,20 @@ mod tests {
                 .to_owned(),
         };
         assert_eq!(setup.set_up_all(&[unsupported]).failures, [refusal]);
-        tear_down(folder.path(), "u").unwrap();
-        assert!(!pod_directory(folder.path(), "u").exists());
+        tear_down(dir.path(), "u").unwrap();
+        assert!(!pod_directory(dir.path(), "u").exists());
         assert!(Path::new("/etc").exists());
     }
 
     #[test]
     #[ignore = "needs root to mount"]
     fn a_volume_of_an_interrupted_attempt_gets_its_mode_and_group() {
-        let folder = tempfile::tempdir().unwrap();
-        let data_dir = folder.path().canonicalize().unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let data_dir = dir.path().canonicalize().unwrap();
         let pod: Pod = serde_json::from_value(json!({ "spec": { "securityContext": { "fsGroup": 2000 }, "volumes": [
             { "name": "disk", "emptyDir": {} }, { "name": "memory", "emptyDir": { "medium": "Memory" } }] } }))
         .unwrap();
-        // Earlier attempts have left a folder without its mount, and an incomplete folder.
+        // Earlier attempts have left a directory without its mount, and an incomplete directory.
         for name in ["memory", "disk.new"] {
             let incomplete = volume_directory(&data_dir, "u", "empty-dir", name);
             fs::create_dir_all(&incomplete).unwrap();
@@ -225,8 +225,8 @@ mod tests {
     #[test]
     #[ignore = "needs root to mount"]
     fn tear_down_keeps_mounted_data() {
-        let folder = tempfile::tempdir().unwrap();
-        let data_dir = folder.path().canonicalize().unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let data_dir = dir.path().canonicalize().unwrap();
         let data = data_dir.join("data");
         let volume = volume_directory(&data_dir, "u", "empty-dir", "photos");
         fs::create_dir_all(&data).unwrap();
@@ -251,8 +251,8 @@ mod tests {
             (Some(7), Some(8), None, (0o644, 0, 0)),
             (None, Some(8), None, (0o644, 0, 0)),
         ] {
-            let folder = tempfile::tempdir().unwrap();
-            let data_dir = &folder.path().canonicalize().unwrap();
+            let dir = tempfile::tempdir().unwrap();
+            let data_dir = &dir.path().canonicalize().unwrap();
             let pod: Pod = serde_json::from_value(json!({ "spec": {
                 "securityContext": { "runAsUser": of_pod, "fsGroup": fs_group },
                 "containers": [{ "name": "a" }, { "name": "b", "securityContext": { "runAsUser": of_second_container } }],

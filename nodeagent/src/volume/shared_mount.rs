@@ -1,4 +1,4 @@
-//! Makes the folder of all pods a shared mount. Mounts that the agent creates in it later are then visible in mount namespaces
+//! Makes the directory of all pods a shared mount. Mounts that the agent creates in it later are then visible in mount namespaces
 //! that exist already: those of the sandboxes and of container runtimes. The root of a machine is not a shared mount everywhere.
 
 use std::{fs, io, path::Path};
@@ -11,24 +11,24 @@ use trireme_containers::mounts::{is_in_shared_mount, mounts_under};
 ///
 /// # Errors
 /// If the kernel refuses the mount, for example without root.
-pub fn share(folder: &Path) -> io::Result<()> {
-    fs::create_dir_all(folder)?;
-    if is_in_shared_mount(folder)? {
+pub fn share(dir: &Path) -> io::Result<()> {
+    fs::create_dir_all(dir)?;
+    if is_in_shared_mount(dir)? {
         return Ok(());
     }
-    if !mounts_under(folder)?.iter().any(|mounted| mounted == folder) {
-        mount(Some(folder), folder, None::<&str>, MsFlags::MS_BIND | MsFlags::MS_REC, None::<&str>)?;
+    if !mounts_under(dir)?.iter().any(|mounted| mounted == dir) {
+        mount(Some(dir), dir, None::<&str>, MsFlags::MS_BIND | MsFlags::MS_REC, None::<&str>)?;
     }
-    Ok(mount(None::<&str>, folder, None::<&str>, MsFlags::MS_SHARED, None::<&str>)?)
+    Ok(mount(None::<&str>, dir, None::<&str>, MsFlags::MS_SHARED, None::<&str>)?)
 }
 
-/// Removes the mount if nothing is mounted inside, so that the folder can be deleted.
+/// Removes the mount if nothing is mounted inside, so that the directory can be deleted.
 ///
 /// # Errors
 /// If the list of mounts cannot be read, or the kernel refuses.
-pub fn release(folder: &Path) -> io::Result<()> {
-    match mounts_under(folder)?.as_slice() {
-        [only] if only == folder => Ok(umount2(folder, MntFlags::MNT_DETACH)?),
+pub fn release(dir: &Path) -> io::Result<()> {
+    match mounts_under(dir)?.as_slice() {
+        [only] if only == dir => Ok(umount2(dir, MntFlags::MNT_DETACH)?),
         _ => Ok(()),
     }
 }

@@ -56,8 +56,8 @@ impl VolumeFile<'_> {
         mount::staged(target, options.flags, |stage| mount_file(self.0, stage))
     }
 
-    /// False for a volume that is a folder, or does not exist yet. A crash can leave the file system smaller than its file, so the
-    /// size has a record of its own.
+    /// False for a volume that is a directory, or does not exist yet. A crash can leave the file system smaller than its file, so
+    /// the size has a record of its own.
     pub fn is_smaller_than(&self, bytes: u64) -> bool {
         self.0.is_file() && fs::read_to_string(self.beside("size")).ok().and_then(|text| text.parse().ok()).unwrap_or(0) < bytes
     }

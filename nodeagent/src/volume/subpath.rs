@@ -1,8 +1,8 @@
-//! `subPath`: mounts a file or folder of a volume. It must not lead out of the volume.
+//! `subPath`: mounts a file or directory of a volume. It must not lead out of the volume.
 //!
 //! A pod can change the volume while the agent resolves the path. So the agent opens each part with a descriptor that the kernel
-//! keeps below the volume. Then it binds the result to a folder of its own, and the container mounts that folder (CVE-2021-25741;
-//! `pkg/volume/util/subpath` of Kubernetes).
+//! keeps below the volume. Then it binds the result to a directory of its own, and the container mounts that directory
+//! (CVE-2021-25741; `pkg/volume/util/subpath` of Kubernetes).
 
 use std::{
     fs, io,
@@ -43,7 +43,7 @@ pub fn verify(subpath: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Binds `subpath` of a volume to `target`, and replaces an earlier bind. A missing path is created as a folder.
+/// Binds `subpath` of a volume to `target`, and replaces an earlier bind. A missing path is created as a directory.
 ///
 /// # Errors
 /// A message, if the path leads out of the volume or cannot be created.
@@ -52,7 +52,7 @@ pub fn bind(volume: &Path, subpath: &str, target: &Path) -> Result<(), String> {
     bind_to(&source, target).map_err(|error| format!("subPath {subpath:?}: {error}"))
 }
 
-/// Opens a path in the volume and creates missing folders. Never leaves the volume, whatever symlinks exist or are created
+/// Opens a path in the volume and creates missing directories. Never leaves the volume, whatever symlinks exist or are created
 /// meanwhile.
 fn open_in_volume(volume: &Path, subpath: &str) -> Result<OwnedFd, String> {
     verify(subpath)?;
@@ -75,7 +75,7 @@ fn open_in_volume(volume: &Path, subpath: &str) -> Result<OwnedFd, String> {
             Err(Errno::ENOENT) => {
                 mkdirat(&current, name, Mode::from_bits_truncate(0o755)).map_err(errno)?;
                 let made = openat2(&root, &walked, how.flags(flags | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW)).map_err(errno)?;
-                // The new folder gets the volume's mode, so that the same users may write to it.
+                // The new directory gets the volume's mode, so that the same users may write to it.
                 fs::set_permissions(descriptor(&made), fs::Permissions::from_mode(mode)).map_err(failed)?;
                 made
             }
@@ -86,17 +86,17 @@ fn open_in_volume(volume: &Path, subpath: &str) -> Result<OwnedFd, String> {
 }
 
 fn bind_to(source: &OwnedFd, target: &Path) -> io::Result<()> {
-    if let Some(folder) = target.parent() {
+    if let Some(dir) = target.parent() {
         // Up to Trireme 0.3, the binds were on this level. Nothing may be created inside one of those.
-        unmount(folder)?;
-        fs::create_dir_all(folder)?;
+        unmount(dir)?;
+        fs::create_dir_all(dir)?;
     }
     unmount(target)?;
-    let is_folder = SFlag::from_bits_truncate(fstat(source.as_fd())?.st_mode & SFlag::S_IFMT.bits()) == SFlag::S_IFDIR;
-    if fs::symlink_metadata(target).is_ok_and(|found| found.is_dir() != is_folder) {
+    let is_dir = SFlag::from_bits_truncate(fstat(source.as_fd())?.st_mode & SFlag::S_IFMT.bits()) == SFlag::S_IFDIR;
+    if fs::symlink_metadata(target).is_ok_and(|found| found.is_dir() != is_dir) {
         mount_point::remove(target)?;
     }
-    if is_folder {
+    if is_dir {
         fs::create_dir_all(target)?;
     } else {
         drop(fs::File::options().create(true).append(true).open(target)?);
@@ -116,8 +116,8 @@ mod tests {
 
     #[test]
     fn sub_paths_stay_in_the_volume() {
-        let folder = tempfile::tempdir().unwrap();
-        let root = folder.path().canonicalize().unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path().canonicalize().unwrap();
         let volume = root.join("volume");
         fs::create_dir(&volume).unwrap();
         fs::set_permissions(&volume, fs::Permissions::from_mode(0o770)).unwrap();
@@ -144,20 +144,20 @@ mod tests {
     #[test]
     #[ignore = "needs root to mount"]
     fn a_bind_does_not_follow_later_changes_of_the_volume() {
-        let folder = tempfile::tempdir().unwrap();
-        let root = folder.path().canonicalize().unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path().canonicalize().unwrap();
         let volume = root.join("volume");
         fs::create_dir_all(volume.join("data")).unwrap();
         fs::write(volume.join("data/own"), "mine").unwrap();
         let target = bind_path(&root, "u", "v", "c", 0);
         bind(&volume, "data", &target).unwrap();
-        // The pod replaces the folder by a link to a folder of the node.
+        // The pod replaces the directory by a link to a directory of the node.
         fs::rename(volume.join("data"), volume.join("moved")).unwrap();
         symlink("/etc", volume.join("data")).unwrap();
         assert_eq!(fs::read_to_string(target.join("own")).unwrap(), "mine");
         assert!(!target.join("passwd").exists());
         assert!(bind(&volume, "data", &target).is_err(), "the next instance is refused");
-        // A file can replace a folder.
+        // A file can replace a directory.
         bind(&volume, "moved/own", &target).unwrap();
         assert_eq!(fs::read_to_string(&target).unwrap(), "mine");
         crate::volume::removal::tear_down(&root, "u").unwrap();

@@ -1,4 +1,4 @@
-//! Folders in memory.
+//! Directories in memory.
 
 use std::{fs, io, os::unix::fs::PermissionsExt, path::Path};
 
@@ -62,15 +62,15 @@ mod tests {
 
     #[test]
     #[ignore = "needs root to mount"]
-    fn a_folder_in_huge_pages_has_their_size() {
-        let folder = tempfile::tempdir().unwrap();
+    fn a_directory_in_huge_pages_has_their_size() {
+        let dir = tempfile::tempdir().unwrap();
         let access = Access { mode: 0o2777, group: Some(7) };
-        let refusal = ensure_huge_pages(folder.path(), access, 3 << 20).unwrap_err();
+        let refusal = ensure_huge_pages(dir.path(), access, 3 << 20).unwrap_err();
         assert!(refusal.to_string().starts_with("failed to mount hugetlbfs with pages of 3145728 bytes"), "{refusal}");
-        ensure_huge_pages(folder.path(), access, 2 << 20).unwrap();
-        let file_system = statfs(folder.path()).unwrap();
-        let metadata = fs::metadata(folder.path()).unwrap();
-        unmount(folder.path()).unwrap();
+        ensure_huge_pages(dir.path(), access, 2 << 20).unwrap();
+        let file_system = statfs(dir.path()).unwrap();
+        let metadata = fs::metadata(dir.path()).unwrap();
+        unmount(dir.path()).unwrap();
         assert_eq!((file_system.filesystem_type(), file_system.block_size()), (HUGETLBFS_MAGIC, 2 << 20));
         assert_eq!(metadata.permissions().mode() & 0o7777, 0o2777);
     }

@@ -37,7 +37,7 @@ impl Worker {
     }
 
     fn adopt(&mut self, pod: &Arc<Pod>) {
-        self.tracked.allocation = Allocation::restore(pod, self.pod_folder().as_deref());
+        self.tracked.allocation = Allocation::restore(pod, self.pod_dir().as_deref());
         self.is_admitted = true;
         self.agent.ledger.keep(&self.allocated(pod));
         self_fencing::pods::adopt(&self.agent, pod);

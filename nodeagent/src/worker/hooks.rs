@@ -12,7 +12,7 @@ use crate::{
     pod::model,
     probe::{
         HOOK_USER_AGENT,
-        handler::Target,
+        handler::ProbeTarget,
         http::{self, Cause, HttpError},
     },
 };
@@ -20,7 +20,7 @@ use crate::{
 /// Runs the hooks of one container.
 pub struct Hooks<'a> {
     pub pod: &'a Pod,
-    pub target: Target<'a>,
+    pub target: ProbeTarget<'a>,
     pub recorder: &'a KubeletEvents,
 }
 
@@ -63,7 +63,7 @@ impl Hooks<'_> {
         Err(self.failure("Exec", &format!("[{words}]"), &format!("{error}, message: {}", quote(&output))))
     }
 
-    /// Every answer is a success, whatever its status.
+    /// Every response is a success, whatever its status.
     async fn http(&self, action: &HTTPGetAction) -> Result<(), String> {
         let request = self.target.http_request(action, HOOK_USER_AGENT)?;
         let response = match http::get(&request).await {

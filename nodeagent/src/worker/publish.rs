@@ -69,9 +69,9 @@ pub async fn run(agent: Arc<AgentContext>, mut desired: watch::Receiver<DesiredP
         }
         let permit = agent.status_writes.acquire().await;
         let publication = wanted.borrow_and_update().clone();
-        let answer = tokio::time::timeout(REQUEST_TIMEOUT, Box::pin(publish(&agent, &mut known, &publication))).await;
+        let response = tokio::time::timeout(REQUEST_TIMEOUT, Box::pin(publish(&agent, &mut known, &publication))).await;
         drop(permit);
-        match answer.unwrap_or_else(|_| Err(kube::Error::Service("the request timed out".into()))) {
+        match response.unwrap_or_else(|_| Err(kube::Error::Service("the request timed out".into()))) {
             Ok(PublishResult::Written) => failures = 0,
             Ok(PublishResult::PodIsGone) => {
                 failures = 0;
@@ -156,7 +156,7 @@ async fn send_status(pods: &Api<Lean<Pod>>, name: &str, mut patch: Value) -> Res
             }
             pods.patch_status(name, &options, &Patch::Strategic(&patch)).await
         }
-        answer => answer,
+        response => response,
     }
 }
 

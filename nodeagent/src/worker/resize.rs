@@ -134,9 +134,9 @@ impl Worker {
     }
 
     async fn save_allocation(&self) -> Result<(), String> {
-        let Some(folder) = self.pod_folder() else { return Ok(()) };
+        let Some(dir) = self.pod_dir() else { return Ok(()) };
         let allocation = self.tracked.allocation.clone();
-        let saved = trireme_system::spawn_blocking(move || allocation.save(&folder)).await;
+        let saved = trireme_system::spawn_blocking(move || allocation.save(&dir)).await;
         saved
             .unwrap_or_else(|error| Err(io::Error::other(error)))
             .map_err(|error| format!("failed to save the allocation: {error}"))

@@ -21,7 +21,7 @@ use crate::{
         observed::ObservedPod,
         tracked::{TrackedContainer, WaitReason, Waiting},
     },
-    probe::handler::Target,
+    probe::handler::ProbeTarget,
     setup::{images, prepare},
 };
 
@@ -181,7 +181,7 @@ impl Worker {
         let Some(hook) = slot.container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.post_start.as_ref()) else {
             return Ok(());
         };
-        let target = Target { runtime: &*self.agent.runtime, container: &slot.container, container_id: id, address };
+        let target = ProbeTarget { runtime: &*self.agent.runtime, container: &slot.container, container_id: id, address };
         let hooks = Hooks { pod, target, recorder: &self.agent.recorder };
         let Err(error) = self.interruptible(hooks.run(hook, TIMEOUT)).await? else { return Ok(()) };
         let name = slot.name();

@@ -118,8 +118,8 @@ impl Worker {
     }
 
     fn termination_message(&self, pod: &Pod, container: &ContainerStatus) -> String {
-        let Some(folder) = self.pod_folder() else { return container.message.clone() };
-        let mut log = prepare::termination_log(&folder, &container.name, container.attempt);
+        let Some(dir) = self.pod_dir() else { return container.message.clone() };
+        let mut log = prepare::termination_log(&dir, &container.name, container.attempt);
         if !log.exists() {
             // The name up to Trireme 0.3.
             log.set_file_name(format!("{}.termination", container.attempt));
@@ -137,8 +137,8 @@ impl Worker {
         termination_message::combine(&container.message, &message, slots.len())
     }
 
-    pub fn pod_folder(&self) -> Option<PathBuf> {
-        self.agent.config.data_dir.as_deref().map(|folder| volume::pod_directory(folder, &self.identity.uid))
+    pub fn pod_dir(&self) -> Option<PathBuf> {
+        self.agent.config.data_dir.as_deref().map(|dir| volume::pod_directory(dir, &self.identity.uid))
     }
 
     /// Generates the pod's status, and passes it to the publisher if it has changed.

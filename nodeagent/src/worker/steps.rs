@@ -15,7 +15,7 @@ use crate::{
         backoff::go_duration,
         deadline, model,
         observed::ObservedPod,
-        plan::Step,
+        plan::PodAction,
         tracked::{WaitReason, Waiting},
     },
     setup::prepare,
@@ -23,9 +23,9 @@ use crate::{
 
 impl Worker {
     /// Shows the containers that wait for their next start in the pod's status and in events.
-    pub fn record_back_offs(&mut self, pod: &Pod, steps: &[Step]) {
+    pub fn record_back_offs(&mut self, pod: &Pod, steps: &[PodAction]) {
         for step in steps {
-            let Step::BackOff { name, delay } = step else { continue };
+            let PodAction::BackOff { name, delay } = step else { continue };
             let whole = model::display(&self.identity);
             let message = format!("back-off {} restarting failed container={name} pod={whole}", go_duration(*delay));
             let waiting = Waiting { reason: WaitReason::CrashLoopBackOff, message };
@@ -51,33 +51,38 @@ impl Worker {
         }
     }
 
-    pub async fn execute(&mut self, pod: &Arc<Pod>, observed: &ObservedPod, steps: Vec<Step>) -> Result<Progress, Interrupted> {
+    pub async fn execute(
+        &mut self,
+        pod: &Arc<Pod>,
+        observed: &ObservedPod,
+        steps: Vec<PodAction>,
+    ) -> Result<Progress, Interrupted> {
         let mut progress = Progress::None;
         // The containers with an old instance that may still start. They get no new instance yet, as two would run then.
         let mut not_removed: Vec<String> = Vec::new();
         for step in steps {
             let made = match step {
-                Step::BackOff { .. } => Progress::None,
-                Step::StopSandbox { id } => self.log_failure(self.agent.runtime.stop_sandbox(&id).await),
-                Step::RunSandbox { attempt } => return self.run_sandbox(pod, attempt).await,
-                Step::RemoveContainer { id } => {
+                PodAction::BackOff { .. } => Progress::None,
+                PodAction::StopSandbox { id } => self.log_failure(self.agent.runtime.stop_sandbox(&id).await),
+                PodAction::RunSandbox { attempt } => return self.run_sandbox(pod, attempt).await,
+                PodAction::RemoveContainer { id } => {
                     let container = observed.containers.iter().find(|container| container.id == id);
                     if self.remove_container(observed, &id).await == Progress::None {
                         not_removed.extend(container.map(|container| container.name.clone()));
                     }
                     Progress::None
                 }
-                Step::RestartAll => Box::pin(self.restart_all(pod, observed)).await?,
-                Step::RemoveSandbox { id } => {
+                PodAction::RestartAll => Box::pin(self.restart_all(pod, observed)).await?,
+                PodAction::RemoveSandbox { id } => {
                     self.log_failure(self.agent.runtime.remove_sandbox(&id).await);
                     Progress::None
                 }
-                Step::StartContainer { name, .. } if not_removed.contains(&name) => Progress::None,
-                Step::KillContainer { id, message, grace_seconds } => {
+                PodAction::StartContainer { name, .. } if not_removed.contains(&name) => Progress::None,
+                PodAction::KillContainer { id, message, grace_seconds } => {
                     let grace = grace_seconds.map_or_else(|| deadline::grace_period(pod), deadline::at_least_one_second);
                     self.kill(pod, observed, &id, message, grace).await?
                 }
-                Step::StartContainer { name, attempt, exited_at } => {
+                PodAction::StartContainer { name, attempt, exited_at } => {
                     self.start_container(pod, observed, &name, attempt, exited_at).await?
                 }
             };

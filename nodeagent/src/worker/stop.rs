@@ -18,7 +18,7 @@ use crate::{
         model::{Role, all_slots},
         observed::ObservedPod,
     },
-    probe::handler::Target,
+    probe::handler::ProbeTarget,
 };
 
 /// The least time between the stop signal and the kill, however long the hook took.
@@ -118,7 +118,7 @@ impl Stopper<'_> {
         let container = slots.iter().find(|slot| slot.name() == name).map(|slot| &*slot.container);
         let hook = container.and_then(|container| Some((container, container.lifecycle.as_ref()?.pre_stop.as_ref()?)));
         let Some((container, hook)) = hook else { return };
-        let target = Target { runtime: &*self.agent.runtime, container, container_id: id, address: self.address };
+        let target = ProbeTarget { runtime: &*self.agent.runtime, container, container_id: id, address: self.address };
         let hooks = Hooks { pod: self.pod, target, recorder: &self.agent.recorder };
         // The hook's own limit is longer, so that the end of the grace period does not count as its failure.
         match timeout(grace, hooks.run(hook, grace + MIN_GRACE_PERIOD)).await {

@@ -159,8 +159,7 @@ impl Worker {
             }
         }
         self.remove_files(pod, volume::removal::tear_down).await;
-        if let Some(Err(error)) = self.agent.logs.as_ref().map(|logs| logs.remove_pod(&log::folders::folder_name(&self.identity)))
-        {
+        if let Some(Err(error)) = self.agent.logs.as_ref().map(|logs| logs.remove_pod(&log::dirs::dir_name(&self.identity))) {
             tracing::warn!(pod = model::display(&self.identity), %error, "failed to remove the pod's logs");
         }
         Err(Finished)

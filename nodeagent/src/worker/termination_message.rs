@@ -68,8 +68,8 @@ mod tests {
 
     #[test]
     fn a_long_file_keeps_its_end() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("log");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("log");
         assert_eq!(from_file(&path), "");
         std::fs::write(&path, "x".repeat(5000) + "end").unwrap();
         assert_eq!(from_file(&path), "x".repeat(4093) + "end");

@@ -46,7 +46,7 @@ impl Worker {
         observed: &ObservedPod,
         images: BTreeMap<String, PulledImage>,
     ) -> Result<(), StartError> {
-        // An agent without a data folder makes no volumes.
+        // An agent without a data directory makes no volumes.
         let wanted = match self.agent.config.data_dir {
             Some(_) => objects::references(pod),
             None => objects::environment_references(pod),

@@ -49,7 +49,7 @@ impl Node {
         api.put_at(POD, pod);
         let mut config = NodeAgentConfig::new("n1", "192.0.2.1".parse().unwrap());
         config.data_dir = data_dir;
-        // The folder may be on a disk that is nearly full.
+        // The directory may be on a disk that is nearly full.
         config.eviction_hard = EvictionThresholds::NONE;
         config.resync_interval = Duration::from_millis(200);
         let shutdown = CancellationToken::new();
@@ -470,8 +470,8 @@ async fn a_pod_only_starts_with_the_default_runtime_handler() {
 
 #[tokio::test(start_paused = true)]
 async fn an_agent_that_stops_during_its_housekeeping_leaves_its_pods_alone() {
-    let folder = tempfile::tempdir().unwrap();
-    let node = Node::start_in(Some(folder.path().to_owned()), api_server(), runtime(), pod(json!({})));
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start_in(Some(dir.path().to_owned()), api_server(), runtime(), pod(json!({})));
     node.api.until_at(POD, "running", |pod| container_status(pod)["ready"] == true).await;
     node.runtime.cancel_during_housekeeping(node.shutdown.clone());
     node.agent.await.unwrap();

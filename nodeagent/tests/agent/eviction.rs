@@ -22,7 +22,7 @@ struct Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        drop(unmount_under(&self.fixture.folder.path().join("agent")));
+        drop(unmount_under(&self.fixture.dir.path().join("agent")));
     }
 }
 
@@ -43,7 +43,7 @@ impl Node {
     async fn with_bystander(thresholds: &str, test: impl AsyncFnOnce(&Self)) {
         let node = Self { api: support::api_server(), fixture: RuntimeFixture::without_network() };
         let runtime = Arc::new(node.fixture.open_with_image().await);
-        let disk = node.fixture.folder.path().join("agent");
+        let disk = node.fixture.dir.path().join("agent");
         std::fs::create_dir(&disk).unwrap();
         mount(Some("disk"), &disk, Some("tmpfs"), MsFlags::empty(), Some("size=32m")).unwrap();
         let mut config = NodeAgentConfig::new("n1", "192.0.2.1".parse().unwrap());
@@ -103,7 +103,7 @@ async fn pods_above_their_storage_limits_are_evicted() {
 #[tokio::test]
 async fn a_full_disk_evicts_only_a_pod_that_has_filled_it() {
     Node::with_bystander("nodefs.available<8Mi", async |node| {
-        let foreign = node.fixture.folder.path().join("agent/foreign");
+        let foreign = node.fixture.dir.path().join("agent/foreign");
         std::fs::write(&foreign, vec![0; 26 << 20]).unwrap();
         node.until_pressure(&["DiskPressure"]).await;
         std::fs::remove_file(foreign).unwrap();

@@ -218,10 +218,10 @@ async fn pods_run_and_restart_without_the_api_server() {
     cluster.stop().await;
 }
 
-/// An agent with a data folder, whose API is served with TLS.
+/// An agent with a data directory, whose API is served with TLS.
 pub struct AgentOnDisk {
     pub cluster: Cluster,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     port: u16,
     authority: Authority,
 }
@@ -260,7 +260,7 @@ impl AgentOnDisk {
     }
 
     pub fn start_with(api: FakeApi) -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let authority = Authority::new();
         let (chain, private) = authority.certify("system:nodes");
@@ -277,7 +277,7 @@ impl AgentOnDisk {
         let clock = Arc::new(SystemClock);
         let runtime = HollowRuntime::new(HollowConfig { logs: Logs::Written, ..HollowConfig::default() }, clock);
         let mut config = NodeAgentConfig::new("n1", "192.0.2.1".parse().unwrap());
-        config.data_dir = Some(folder.path().join("data"));
+        config.data_dir = Some(dir.path().join("data"));
         config.listen = format!("127.0.0.1:{port}").parse().unwrap();
         config.serving_tls = Some(Arc::new(tls));
         config.resync_interval = Duration::from_millis(200);
@@ -286,7 +286,7 @@ impl AgentOnDisk {
         let run =
             trireme_nodeagent::run(api.client(), config, Arc::new(runtime.clone()), Arc::new(SystemClock), shutdown.clone());
         let agent = tokio::spawn(async move { run.await.unwrap() });
-        Self { cluster: Cluster { api, runtime, shutdown, agent }, folder, port, authority }
+        Self { cluster: Cluster { api, runtime, shutdown, agent }, dir, port, authority }
     }
 
     /// Sends a request to the agent's API as an API server.
@@ -301,10 +301,10 @@ impl AgentOnDisk {
 
     /// Sends a request with these headers, and returns everything that the agent answers.
     pub async fn request(&self, organization: &str, path: &str, headers: &str) -> String {
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         // The server may close the connection without a TLS close message.
-        let _ = self.open(organization, path, headers).await.read_to_end(&mut answer).await;
-        String::from_utf8_lossy(&answer).into_owned()
+        let _ = self.open(organization, path, headers).await.read_to_end(&mut response).await;
+        String::from_utf8_lossy(&response).into_owned()
     }
 
     /// Sends a request with these headers, and returns the connection.
@@ -361,10 +361,10 @@ async fn a_pods_volumes_and_logs_exist_as_long_as_the_pod() {
     assert!(api.list("events").iter().any(|event| event["reason"] == "FailedMount" && event["message"] == why));
     api.put_at(config_map, data("1"));
     api.until_at(POD, "running", running).await;
-    let folder = node.folder.path().join("data/pods/uid-of-web");
-    let file = folder.join("volumes/kubernetes.io~configmap/v/key");
+    let dir = node.dir.path().join("data/pods/uid-of-web");
+    let file = dir.join("volumes/kubernetes.io~configmap/v/key");
     assert_eq!(std::fs::read_to_string(&file).unwrap(), "1");
-    assert!(std::fs::read_to_string(folder.join("etc-hosts")).unwrap().contains("\tweb\n"));
+    assert!(std::fs::read_to_string(dir.join("etc-hosts")).unwrap().contains("\tweb\n"));
     // The running pod sees a change of the ConfigMap.
     api.put_at(config_map, data("2"));
     for _ in 0..500 {
@@ -393,13 +393,13 @@ async fn a_pods_volumes_and_logs_exist_as_long_as_the_pod() {
     api.delete_gracefully(POD, 1);
     api.until_gone(POD).await;
     for _ in 0..500 {
-        if !folder.exists() && std::fs::read_dir(node.folder.path().join("data/logs/pods")).unwrap().next().is_none() {
+        if !dir.exists() && std::fs::read_dir(node.dir.path().join("data/logs/pods")).unwrap().next().is_none() {
             break;
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    assert!(!folder.exists());
-    assert_eq!(std::fs::read_dir(node.folder.path().join("data/logs/pods")).unwrap().count(), 0);
+    assert!(!dir.exists());
+    assert_eq!(std::fs::read_dir(node.dir.path().join("data/logs/pods")).unwrap().count(), 0);
     node.cluster.stop().await;
 }
 
@@ -427,11 +427,11 @@ async fn pods_that_were_deleted_without_the_agent_are_cleaned_up() {
     cluster.api.until_at(POD, "running", running).await;
     let (api, runtime) = cluster.stop().await;
     api.delete_now(POD);
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let mut config = NodeAgentConfig::new("n1", "192.0.2.1".parse().unwrap());
-    config.data_dir = Some(folder.path().to_owned());
-    std::fs::create_dir_all(folder.path().join("pods/uid-of-web/volumes")).unwrap();
-    std::fs::create_dir_all(folder.path().join("logs/pods/default_web_uid-of-web")).unwrap();
+    config.data_dir = Some(dir.path().to_owned());
+    std::fs::create_dir_all(dir.path().join("pods/uid-of-web/volumes")).unwrap();
+    std::fs::create_dir_all(dir.path().join("logs/pods/default_web_uid-of-web")).unwrap();
     let shutdown = CancellationToken::new();
     // Nothing is removed as long as the API server does not answer.
     api.set_down(true);
@@ -441,14 +441,14 @@ async fn pods_that_were_deleted_without_the_agent_are_cleaned_up() {
     assert_eq!(runtime.list_sandboxes().await.unwrap().len(), 1);
     api.set_down(false);
     for _ in 0..3000 {
-        if runtime.list_sandboxes().await.unwrap().is_empty() && !folder.path().join("pods/uid-of-web").exists() {
+        if runtime.list_sandboxes().await.unwrap().is_empty() && !dir.path().join("pods/uid-of-web").exists() {
             break;
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     assert!(runtime.list_sandboxes().await.unwrap().is_empty());
-    assert!(!folder.path().join("pods/uid-of-web").exists());
-    assert_eq!(std::fs::read_dir(folder.path().join("logs/pods")).unwrap().count(), 0);
+    assert!(!dir.path().join("pods/uid-of-web").exists());
+    assert_eq!(std::fs::read_dir(dir.path().join("logs/pods")).unwrap().count(), 0);
     shutdown.cancel();
     agent.await.unwrap();
 }

@@ -8,14 +8,14 @@ use tokio::{
 
 use crate::support::small_node::{SmallNode, condition};
 
-/// Gives every request this answer, and returns the port.
-async fn server(answer: &'static str) -> u16 {
+/// Gives every request this response, and returns the port.
+async fn server(response: &'static str) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             if stream.read(&mut [0; 4096]).await.is_ok() {
-                let _ = stream.write_all(answer.as_bytes()).await;
+                let _ = stream.write_all(response.as_bytes()).await;
             }
         }
     });

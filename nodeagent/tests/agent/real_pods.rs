@@ -33,7 +33,7 @@ async fn run(spec: Value, others: &[(&str, &str, Value)]) -> String {
     pod["spec"]["containers"][0]["imagePullPolicy"] = json!("Never");
     api.put_at(POD, pod);
     let mut config = NodeAgentConfig::new("n1", "192.0.2.1".parse().unwrap());
-    let data_dir = fixture.folder.path().join("agent");
+    let data_dir = fixture.dir.path().join("agent");
     config.data_dir = Some(data_dir.clone());
     // The disk of this machine may be nearly full.
     config.eviction_hard = "".parse().unwrap();
@@ -112,7 +112,7 @@ async fn a_container_is_resized_sees_its_limits_and_gets_its_stop_signal() {
     let spec = json!({ "nodeName": "n1", "containers": [container] });
     api.put_at(POD, json!({ "metadata": { "name": "web", "namespace": "default" }, "spec": spec }));
     let mut config = NodeAgentConfig::new("n1", "192.0.2.1".parse().unwrap());
-    config.data_dir = Some(fixture.folder.path().join("agent"));
+    config.data_dir = Some(fixture.dir.path().join("agent"));
     config.capacity = Some(Capacity { cpu_millis: 1000, memory_bytes: 1 << 30, ephemeral_storage_bytes: 1 << 30 });
     (config.system_reserved, config.eviction_hard) = ("memory=256Mi".parse().unwrap(), "".parse().unwrap());
     let runtime = Arc::new(fixture.open_with_image().await);

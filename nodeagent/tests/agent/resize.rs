@@ -109,9 +109,9 @@ async fn a_new_limit_of_the_pod_restarts_only_the_containers_that_inherit_it() {
 
 #[tokio::test]
 async fn the_next_agent_finishes_an_allocated_resize() {
-    let (mut node, folder) = (SmallNode::start().await, tempfile::tempdir().unwrap());
+    let (mut node, dir) = (SmallNode::start().await, tempfile::tempdir().unwrap());
     node.stop().await;
-    node.config.data_dir = Some(folder.path().to_owned());
+    node.config.data_dir = Some(dir.path().to_owned());
     node.resume();
     node.add("web", requesting("cpu", "250m")).await;
     node.runtime.set_code("resize", 1);

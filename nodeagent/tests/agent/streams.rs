@@ -49,8 +49,8 @@ async fn commands_and_ports_are_served_with_the_kubelets_errors() {
         ("/dial/127.0.0.1/22", TCP, "502", "127.0.0.1:22 does not belong to a pod of this node"),
     ];
     for (path, headers, status, text) in cases {
-        let answer = node.request(NODE_CLIENTS, path, headers).await;
-        assert!(answer.starts_with(&format!("HTTP/1.1 {status} ")) && answer.contains(text), "{path}: {answer}");
+        let response = node.request(NODE_CLIENTS, path, headers).await;
+        assert!(response.starts_with(&format!("HTTP/1.1 {status} ")) && response.contains(text), "{path}: {response}");
         let refused = node.request("system:nodes", path, headers).await;
         assert!(refused.starts_with("HTTP/1.1 403 "), "{path}: {refused}");
     }
@@ -68,8 +68,8 @@ async fn masters_reach_pods_through_the_agent() {
         let (mut stream, _) = listener.accept().await.unwrap();
         stream.write_all(b"hello from the pod").await.unwrap();
     };
-    let (answer, ()) = tokio::join!(node.request(NODE_CLIENTS, &path, TCP), serve);
-    assert!(answer.starts_with("HTTP/1.1 101 ") && answer.ends_with("\r\n\r\nhello from the pod"), "{answer}");
+    let (response, ()) = tokio::join!(node.request(NODE_CLIENTS, &path, TCP), serve);
+    assert!(response.starts_with("HTTP/1.1 101 ") && response.ends_with("\r\n\r\nhello from the pod"), "{response}");
     drop(listener);
     let refused = node.request(NODE_CLIENTS, &path, TCP).await;
     assert!(refused.starts_with("HTTP/1.1 502 ") && refused.contains("Connection refused"), "{refused}");
@@ -84,9 +84,9 @@ async fn an_agent_that_stops_ends_its_connections() {
     let path = format!("/dial/{address}/{}", listener.local_addr().unwrap().port());
     let (mut dialed, accepted) = tokio::join!(node.open(NODE_CLIENTS, &path, TCP), listener.accept());
     let mut forwarding = node.open(NODE_CLIENTS, "/portForward/default/web", SPDY).await;
-    let mut answer = Vec::new();
-    while !answer.ends_with(b"\r\n\r\n") {
-        answer.push(forwarding.read_u8().await.unwrap());
+    let mut response = Vec::new();
+    while !response.ends_with(b"\r\n\r\n") {
+        response.push(forwarding.read_u8().await.unwrap());
     }
     let mut log = node.open(NODE_CLIENTS, "/containerLogs/default/web/c?follow=true", PLAIN).await;
     let mut text = Vec::new();
@@ -120,8 +120,8 @@ async fn the_node_shows_what_runs_what_has_ended_and_its_log_files() {
         ("/logs/", r#"<a href="pods/">pods/</a>"#),
         ("/logs/containers/", "web_default_c-"),
     ] {
-        let answer = node.request(NODE_CLIENTS, path, PLAIN).await;
-        assert!(answer.starts_with("HTTP/1.1 200 ") && answer.contains(text), "{path}: {answer}");
+        let response = node.request(NODE_CLIENTS, path, PLAIN).await;
+        assert!(response.starts_with("HTTP/1.1 200 ") && response.contains(text), "{path}: {response}");
         let refused = node.request("system:nodes", path, PLAIN).await;
         assert!(refused.starts_with("HTTP/1.1 403 "), "{path}: {refused}");
     }

@@ -236,7 +236,7 @@ impl Demand {
         (specs, allocated, &self.resources)
     }
 
-    /// Whether the pod may get a device that several nodes can use. In doubt the answer is yes.
+    /// Whether the pod may get a device that several nodes can use. In doubt the response is yes.
     pub fn may_use_shared_devices(&self, view: &DeviceView, budget: &Budget) -> bool {
         view.inventory.shared_devices().any(|device| {
             budget.start_node();

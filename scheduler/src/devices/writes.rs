@@ -19,7 +19,7 @@ use crate::pod::PodInfo;
 
 /// The next request for a claim. It must fail if the claim has changed since.
 #[derive(Debug)]
-pub enum Step {
+pub enum ClaimRequest {
     Update(ResourceClaim),
     UpdateStatus(ResourceClaim),
     Delete(ResourceClaim),
@@ -45,7 +45,7 @@ impl ClaimWrite {
 
     /// # Errors
     /// Kubernetes' message for a claim that no longer fits the decision.
-    pub fn next_step(&self, current: &ResourceClaim, pod: &PodInfo, now: Timestamp) -> Result<Step, String> {
+    pub fn next_step(&self, current: &ResourceClaim, pod: &PodInfo, now: Timestamp) -> Result<ClaimRequest, String> {
         let key = self.key();
         let is_allocated = match allocation(current) {
             Some(found) if is_same_allocation(found, &self.allocation) => true,
@@ -54,7 +54,7 @@ impl ClaimWrite {
             None => return Err(format!("claim {key} got deallocated elsewhere in the meantime")),
         };
         if is_allocated && is_reserved_for(current, &pod.uid) {
-            return Ok(Step::Done);
+            return Ok(ClaimRequest::Done);
         }
         if is_deleting(&current.metadata) {
             return Err(format!("claim {key} got deleted in the meantime"));
@@ -65,7 +65,7 @@ impl ClaimWrite {
         let mut next = current.clone();
         if !is_allocated && !is_protected(current) {
             next.finalizers_mut().push(DELETE_PROTECTION.to_owned());
-            return Ok(Step::Update(next));
+            return Ok(ClaimRequest::Update(next));
         }
         let status = next.status.get_or_insert_default();
         if !is_allocated {
@@ -77,7 +77,7 @@ impl ClaimWrite {
             name: pod.name.to_string(),
             uid: pod.uid.to_string(),
         });
-        Ok(Step::UpdateStatus(next))
+        Ok(ClaimRequest::UpdateStatus(next))
     }
 }
 
@@ -109,7 +109,7 @@ pub enum ReleaseCause {
 
 impl ClaimRelease {
     /// A claim that other pods use keeps its devices.
-    pub fn next_step(&self, current: &ResourceClaim, pod: &PodInfo) -> Step {
+    pub fn next_step(&self, current: &ResourceClaim, pod: &PodInfo) -> ClaimRequest {
         let mut next = current.clone();
         let has_others = consumers(current).iter().any(|consumer| consumer.uid != *pod.uid);
         let is_reserved = is_reserved_for(current, &pod.uid);
@@ -121,18 +121,18 @@ impl ClaimRelease {
         };
         if deallocates && !has_others && allocation(current).is_some() {
             next.status = Some(Default::default());
-            Step::UpdateStatus(next)
+            ClaimRequest::UpdateStatus(next)
         } else if is_reserved {
             let reserved_for = next.status.get_or_insert_default().reserved_for.get_or_insert_default();
             reserved_for.retain(|consumer| consumer.uid != *pod.uid);
-            Step::UpdateStatus(next)
+            ClaimRequest::UpdateStatus(next)
         } else if is_extended && !has_others && is_protected(current) {
             next.finalizers_mut().retain(|finalizer| finalizer != DELETE_PROTECTION);
-            Step::Update(next)
+            ClaimRequest::Update(next)
         } else if is_extended && !is_deleting(&current.metadata) {
-            Step::Delete(next)
+            ClaimRequest::Delete(next)
         } else {
-            Step::Done
+            ClaimRequest::Done
         }
     }
 }

@@ -34,12 +34,12 @@ struct Case {
     namespaces: BTreeMap<String, LabelMap>,
     #[serde(default)]
     pods: Vec<PodCase>,
-    schedule: Vec<Step>,
+    schedule: Vec<CaseStep>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct Step {
+struct CaseStep {
     pod: PodCase,
     /// The expected node of all copies.
     #[serde(default)]
@@ -66,7 +66,7 @@ struct StepResult {
     preempts: Option<(String, BTreeSet<String>)>,
 }
 
-fn run_step(step: &Step, profile: &Arc<Profile>, cluster: &mut Cluster, algorithm: &mut ScheduleAlgorithm) -> StepResult {
+fn run_step(step: &CaseStep, profile: &Arc<Profile>, cluster: &mut Cluster, algorithm: &mut ScheduleAlgorithm) -> StepResult {
     let mut result = StepResult::default();
     for pod in step.pod.infos_with(profile) {
         match algorithm.schedule(&pod, cluster) {
@@ -121,9 +121,9 @@ fn run_case(case: &Case, seed: u64) {
 
 #[test]
 fn all_cases() {
-    let folder = std::env::current_dir().unwrap().join("tests/cases");
+    let dir = std::env::current_dir().unwrap().join("tests/cases");
     let mut count = 0;
-    for entry in std::fs::read_dir(folder).unwrap() {
+    for entry in std::fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         let text = std::fs::read_to_string(&path).unwrap();
         let cases: Vec<Case> = trireme_text::yaml::from_str(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));

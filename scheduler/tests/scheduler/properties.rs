@@ -43,7 +43,7 @@ fn choice() -> impl Strategy<Value = PodChoice> {
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum Operation {
     Node(usize, usize, usize),
     RemoveNode(usize),
     Place(usize, PodChoice, usize),
@@ -51,13 +51,13 @@ enum Step {
     Preempt(PodChoice),
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = Operation> {
     prop_oneof![
-        2 => (0..4_usize, 0..3_usize, 0..6_usize).prop_map(|(node, zone, cpu)| Step::Node(node, zone, cpu)),
-        1 => (0..4_usize).prop_map(Step::RemoveNode),
-        4 => (0..12_usize, choice(), 0..4_usize).prop_map(|(name, choice, node)| Step::Place(name, choice, node)),
-        2 => (0..12_usize).prop_map(Step::RemovePod),
-        1 => choice().prop_map(Step::Preempt),
+        2 => (0..4_usize, 0..3_usize, 0..6_usize).prop_map(|(node, zone, cpu)| Operation::Node(node, zone, cpu)),
+        1 => (0..4_usize).prop_map(Operation::RemoveNode),
+        4 => (0..12_usize, choice(), 0..4_usize).prop_map(|(name, choice, node)| Operation::Place(name, choice, node)),
+        2 => (0..12_usize).prop_map(Operation::RemovePod),
+        1 => choice().prop_map(Operation::Preempt),
     ]
 }
 
@@ -91,23 +91,23 @@ proptest! {
         let mut algorithm = ScheduleAlgorithm::new(0);
         for step in steps {
             match step {
-                Step::Node(number, zone, cpu) => {
+                Operation::Node(number, zone, cpu) => {
                     set_node(&mut cluster, &node(number, zone, cpu));
                     nodes.insert(number, (zone, cpu));
                 }
-                Step::RemoveNode(number) => {
+                Operation::RemoveNode(number) => {
                     cluster.remove_node(&format!("n{number}"));
                     nodes.remove(&number);
                 }
-                Step::Place(name, choice, number) => {
+                Operation::Place(name, choice, number) => {
                     cluster.assign(&pod(name, choice), &format!("n{number}"));
                     pods.insert(name, (choice, number));
                 }
-                Step::RemovePod(name) => {
+                Operation::RemovePod(name) => {
                     cluster.remove_pod(&pod(name, (0, 0, false, 0)).uid);
                     pods.remove(&name);
                 }
-                Step::Preempt(choice) => {
+                Operation::Preempt(choice) => {
                     let incoming = pod(98, choice);
                     if let Decision::Unschedulable(diagnosis) = algorithm.schedule(&incoming, &mut cluster) {
                         let plan = algorithm.preempt(&incoming, &mut cluster, &diagnosis);

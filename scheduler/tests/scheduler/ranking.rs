@@ -90,7 +90,7 @@ fn node(number: usize) -> impl Strategy<Value = NodeCase> {
 type PodChoice = (usize, Option<u8>, u8, bool);
 
 #[derive(Clone, Debug)]
-enum Step {
+enum Operation {
     SetNode(NodeCase),
     Taint { node: usize, effect: Option<TaintEffect>, unschedulable: bool },
     RemoveNode(usize),
@@ -100,17 +100,17 @@ enum Step {
     Schedule(PodChoice),
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = Operation> {
     let pod = || (0..3_usize, option::weighted(0.7, 0..2_u8), 0..2_u8, prop::bool::weighted(0.2));
     let effect = option::of(select(&[TaintEffect::NoSchedule, TaintEffect::PreferNoSchedule][..]));
     prop_oneof![
-        4 => (0..NODES, effect, prop::bool::weighted(0.2)).prop_map(|(node, effect, unschedulable)| Step::Taint { node, effect, unschedulable }),
-        1 => (0..NODES).prop_flat_map(node).prop_map(Step::SetNode),
-        1 => (0..NODES).prop_map(Step::RemoveNode),
-        1 => (0..2_u8).prop_map(Step::LabelNamespace),
-        8 => (pod(), 0..=NODES, prop::bool::weighted(0.2)).prop_map(|(pod, node, is_terminating)| Step::Place { pod, node, is_terminating }),
-        6 => (0..80_usize).prop_map(Step::Remove),
-        24 => pod().prop_map(Step::Schedule),
+        4 => (0..NODES, effect, prop::bool::weighted(0.2)).prop_map(|(node, effect, unschedulable)| Operation::Taint { node, effect, unschedulable }),
+        1 => (0..NODES).prop_flat_map(node).prop_map(Operation::SetNode),
+        1 => (0..NODES).prop_map(Operation::RemoveNode),
+        1 => (0..2_u8).prop_map(Operation::LabelNamespace),
+        8 => (pod(), 0..=NODES, prop::bool::weighted(0.2)).prop_map(|(pod, node, is_terminating)| Operation::Place { pod, node, is_terminating }),
+        6 => (0..80_usize).prop_map(Operation::Remove),
+        24 => pod().prop_map(Operation::Schedule),
     ]
 }
 
@@ -224,17 +224,17 @@ proptest! {
                 pod
             };
             match step {
-                Step::SetNode(node) => set_node(&mut cluster, &node),
-                Step::Taint { node, effect, unschedulable } => {
+                Operation::SetNode(node) => set_node(&mut cluster, &node),
+                Operation::Taint { node, effect, unschedulable } => {
                     let Some((node, spec)) = cluster.node(node) else { continue };
                     let taints = Vec::from_iter(effect.map(|effect| Taint { key: "t".to_owned(), value: String::new(), effect }));
                     cluster.set_node(&node.name.clone(), Arc::new(NodeSpec { taints, unschedulable, ..spec.clone() }));
                 }
-                Step::RemoveNode(number) => cluster.remove_node(&format!("n{number}")),
-                Step::LabelNamespace(app) => cluster.set_namespace("other", [("app".to_owned(), app.to_string())].into()),
-                Step::Place { pod: choice, node, is_terminating } => cluster.assign(&pod(choice, is_terminating), &format!("n{node}")),
-                Step::Schedule(choice) => check_and_schedule(&pod(choice, false), &mut cluster, &mut algorithm)?,
-                Step::Remove(at) => {
+                Operation::RemoveNode(number) => cluster.remove_node(&format!("n{number}")),
+                Operation::LabelNamespace(app) => cluster.set_namespace("other", [("app".to_owned(), app.to_string())].into()),
+                Operation::Place { pod: choice, node, is_terminating } => cluster.assign(&pod(choice, is_terminating), &format!("n{node}")),
+                Operation::Schedule(choice) => check_and_schedule(&pod(choice, false), &mut cluster, &mut algorithm)?,
+                Operation::Remove(at) => {
                     if let Some(at) = at.checked_rem(uids.len()) {
                         cluster.remove_nomination(&uids[at]);
                         cluster.remove_pod(&uids[at]);

@@ -18,7 +18,7 @@ const DRIVER: &str = "disks.example.com";
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct Step {
+struct CaseStep {
     set: BTreeMap<String, Value>,
     seconds: Option<u64>,
     fail_writes: bool,
@@ -139,7 +139,7 @@ fn ready_core(seed: u64) -> SchedulerCore {
     core
 }
 
-fn run_case(name: &str, steps: &[Step], seed: u64) {
+fn run_case(name: &str, steps: &[CaseStep], seed: u64) {
     let (mut core, mut now) = (ready_core(seed), Duration::ZERO);
     for step in steps {
         step.set.iter().for_each(|(id, short)| set(&mut core, id, short, now));
@@ -162,7 +162,7 @@ fn run_case(name: &str, steps: &[Step], seed: u64) {
 
 #[test]
 fn all_cases() {
-    let cases: BTreeMap<String, Vec<Step>> = trireme_text::yaml::from_str(include_str!("volumes.yaml")).unwrap();
+    let cases: BTreeMap<String, Vec<CaseStep>> = trireme_text::yaml::from_str(include_str!("volumes.yaml")).unwrap();
     for (name, steps) in &cases {
         // The results must not depend on the tie-breaking.
         (0..5).for_each(|seed| run_case(name, steps, seed));

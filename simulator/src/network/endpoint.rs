@@ -1,7 +1,7 @@
 //! One end of a TCP connection: acknowledgements, retransmissions, flow control and keep-alive. No I/O and no clock.
 //!
-//! Segments are numbered instead of bytes. There is no fast retransmit and no congestion control, so a lost segment always costs a
-//! timeout. The timeouts are those of Linux.
+//! Segments are numbered instead of bytes. There is no fast retransmit and no congestion control, so a lost segment always costs
+//! a timeout. The timeouts are those of Linux.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -55,7 +55,7 @@ pub enum Phase {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Sending {
+enum SendState {
     Open,
     /// The FIN follows the unsent data.
     Closing,
@@ -73,7 +73,7 @@ pub struct Endpoint {
     /// When the last message of this end arrives. A later one does not overtake it.
     pub last_arrival_ms: u64,
 
-    sending: Sending,
+    sending: SendState,
     unsent: BytesMut,
     in_flight: VecDeque<(u64, Payload)>,
     next_number: u64,
@@ -109,7 +109,7 @@ impl Endpoint {
             reader: None,
             writer: None,
             last_arrival_ms: 0,
-            sending: Sending::Open,
+            sending: SendState::Open,
             unsent: BytesMut::new(),
             in_flight: VecDeque::new(),
             next_number: 0,
@@ -128,8 +128,8 @@ impl Endpoint {
     pub fn write(&mut self, data: &[u8]) -> Result<usize, ErrorKind> {
         match (self.phase, self.sending) {
             (Phase::Failed(error), _) => Err(error),
-            (_, Sending::Closing | Sending::Closed) => Err(ErrorKind::BrokenPipe),
-            (_, Sending::Open) => {
+            (_, SendState::Closing | SendState::Closed) => Err(ErrorKind::BrokenPipe),
+            (_, SendState::Open) => {
                 let length = data.len().min(SEND_BUFFER_BYTES - self.unsent.len());
                 self.unsent.extend_from_slice(&data[..length]);
                 Ok(length)
@@ -138,8 +138,8 @@ impl Endpoint {
     }
 
     pub fn shut_down(&mut self) {
-        if self.sending == Sending::Open {
-            self.sending = Sending::Closing;
+        if self.sending == SendState::Open {
+            self.sending = SendState::Closing;
         }
     }
 
@@ -159,7 +159,7 @@ impl Endpoint {
 
     /// Whether this end is no longer needed.
     pub fn is_finished(&self) -> bool {
-        let has_sent_all = self.sending == Sending::Closed && self.in_flight.is_empty();
+        let has_sent_all = self.sending == SendState::Closed && self.in_flight.is_empty();
         self.is_orphan && (has_sent_all || matches!(self.phase, Phase::Failed(_)))
     }
 
@@ -171,8 +171,8 @@ impl Endpoint {
         let payload = if !self.unsent.is_empty() {
             wake(&mut self.writer);
             Payload::Data(self.unsent.split_to(self.unsent.len().min(SEGMENT_BYTES)).freeze())
-        } else if self.sending == Sending::Closing {
-            self.sending = Sending::Closed;
+        } else if self.sending == SendState::Closing {
+            self.sending = SendState::Closed;
             Payload::Fin
         } else {
             return None;
@@ -190,7 +190,7 @@ impl Endpoint {
         Message::Segment { number, payload }
     }
 
-    /// Returns the answer.
+    /// Returns the response.
     pub fn receive(&mut self, message: Message, now_ms: u64) -> Option<Message> {
         self.last_heard_ms = now_ms;
         self.next_probe_ms = now_ms + PROBE_AFTER_MS;
@@ -228,7 +228,7 @@ impl Endpoint {
 
     fn receive_ack(&mut self, expected: u64, now_ms: u64) {
         self.in_flight.retain(|(number, _)| *number >= expected);
-        // Any answer shows that the path works again.
+        // Any response shows that the path works again.
         self.retransmit_timeout_ms = FIRST_RETRANSMIT_TIMEOUT_MS;
         self.retransmit_at_ms = now_ms + FIRST_RETRANSMIT_TIMEOUT_MS;
         if self.phase == Phase::Connecting {

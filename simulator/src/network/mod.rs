@@ -149,8 +149,8 @@ impl Network {
         }
         match self.endpoints.get_mut(&receiver) {
             Some(endpoint) => {
-                if let Some(answer) = endpoint.receive(message, self.now_ms) {
-                    self.send(receiver, answer);
+                if let Some(response) = endpoint.receive(message, self.now_ms) {
+                    self.send(receiver, response);
                 }
                 // An acknowledgement makes room in the window.
                 self.active.insert(receiver);

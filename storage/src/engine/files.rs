@@ -1,4 +1,4 @@
-//! What the engines on disk share: durable changes of files and folders, and the file that names a folder's format.
+//! What the engines on disk share: durable changes of files and directories, and the file that names a directory's format.
 
 use std::{
     fs::{self, File},
@@ -16,9 +16,9 @@ pub(super) fn io_error<'a>(failure: &'a str, path: &'a Path) -> impl Fn(io::Erro
     move |error| EngineError::io(format!("{failure} {}", path.display()), &error)
 }
 
-/// Makes the entries of a folder durable.
-pub(super) fn sync_folder(path: &Path) -> Result<(), EngineError> {
-    File::open(path).and_then(|folder| folder.sync_all()).map_err(io_error("cannot sync", path))
+/// Makes the entries of a directory durable.
+pub(super) fn sync_dir(path: &Path) -> Result<(), EngineError> {
+    File::open(path).and_then(|dir| dir.sync_all()).map_err(io_error("cannot sync", path))
 }
 
 /// Replaces a small file atomically. After an error, the old file is still there. The change is durable once `root` is synced.
@@ -37,7 +37,7 @@ pub(super) fn swap_file(root: &Path, name: &str, content: &[u8]) -> Result<(), E
 /// Replaces a small file durably and atomically.
 pub(super) fn replace_file(root: &Path, name: &str, content: &str) -> Result<(), EngineError> {
     swap_file(root, name, content.as_bytes())?;
-    sync_folder(root)
+    sync_dir(root)
 }
 
 /// `None` if the file does not exist.
@@ -57,18 +57,18 @@ pub(super) fn remove_file(path: &Path) -> Result<(), EngineError> {
     }
 }
 
-/// Creates a folder and its missing parents, durably.
-pub(super) fn create_folder(path: &Path) -> Result<(), EngineError> {
-    let missing: Vec<&Path> = path.ancestors().take_while(|folder| !folder.as_os_str().is_empty() && !folder.exists()).collect();
+/// Creates a directory and its missing parents, durably.
+pub(super) fn create_dir(path: &Path) -> Result<(), EngineError> {
+    let missing: Vec<&Path> = path.ancestors().take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists()).collect();
     fs::create_dir_all(path).map_err(io_error("cannot create", path))?;
-    for folder in missing {
-        let parent = folder.parent().filter(|parent| !parent.as_os_str().is_empty());
-        sync_folder(parent.unwrap_or(Path::new(".")))?;
+    for dir in missing {
+        let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
+        sync_dir(parent.unwrap_or(Path::new(".")))?;
     }
     Ok(())
 }
 
-/// The format of an engine's folder, or `None` if it names none yet. Refuses one that is newer than `supported`.
+/// The format of an engine's directory, or `None` if it names none yet. Refuses one that is newer than `supported`.
 pub(super) fn read_format(root: &Path, supported: u32) -> Result<Option<u32>, EngineError> {
     let path = root.join(FORMAT_FILE);
     let Some(content) = read_file(&path)? else { return Ok(None) };
@@ -85,10 +85,10 @@ pub(super) fn write_format(root: &Path, format: u32) -> Result<(), EngineError> 
     replace_file(root, FORMAT_FILE, &format!("{FORMAT_PREFIX}{format}\n"))
 }
 
-/// The total size of some of the files in a folder.
-pub(super) fn size_of_files(folder: &Path, is_included: impl Fn(&Path) -> bool) -> u64 {
+/// The total size of some of the files in a directory.
+pub(super) fn size_of_files(dir: &Path, is_included: impl Fn(&Path) -> bool) -> u64 {
     // The engine may create and delete files at the same time, so errors are ignored.
-    let Ok(entries) = fs::read_dir(folder) else { return 0 };
+    let Ok(entries) = fs::read_dir(dir) else { return 0 };
     let files = entries.flatten().filter(|entry| is_included(&entry.path()));
     files.filter_map(|entry| entry.metadata().ok()).map(|file| file.len()).sum()
 }

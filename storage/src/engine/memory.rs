@@ -74,27 +74,27 @@ impl Data {
     }
 
     fn from_file(mut file: Bytes) -> Result<Self, EngineError> {
-        fn piece(file: &mut Bytes, length: usize) -> Result<Bytes, EngineError> {
+        fn chunk(file: &mut Bytes, length: usize) -> Result<Bytes, EngineError> {
             if file.len() < length {
                 return Err(EngineError::Corruption("the snapshot file ends too early".into()));
             }
             Ok(file.split_to(length))
         }
         fn length(file: &mut Bytes) -> Result<usize, EngineError> {
-            let raw = piece(file, 4)?;
+            let raw = chunk(file, 4)?;
             Ok(raw.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte)))
         }
         let mut data = Self::default();
         while !file.is_empty() {
-            let number = piece(&mut file, 1)?[0];
+            let number = chunk(&mut file, 1)?[0];
             let space = data
                 .spaces
                 .get_mut(usize::from(number))
                 .ok_or_else(|| EngineError::Corruption(format!("unknown key space {number}")))?;
             let key_length = length(&mut file)?;
-            let key = piece(&mut file, key_length)?;
+            let key = chunk(&mut file, key_length)?;
             let value_length = length(&mut file)?;
-            let value = piece(&mut file, value_length)?;
+            let value = chunk(&mut file, value_length)?;
             space.insert(key, value);
         }
         Ok(data)
@@ -193,7 +193,8 @@ impl MemoryEngine {
         Self { inner: Arc::new(Mutex::new(copy)), power_losses: 0 }
     }
 
-    /// Makes the data durable at this interval of writes, as a kernel does by itself. A crash then keeps some of the unsynced writes.
+    /// Makes the data durable at this interval of writes, as a kernel does by itself. A crash then keeps some of the unsynced
+    /// writes.
     pub fn write_back_every(&self, writes: u64) {
         self.inner.lock().write_back_interval = Some(writes);
     }

@@ -224,7 +224,7 @@ pub trait Checkpoint: Send + Sync {
 
 /// Collects the files of a checkpoint before they replace an engine's data. Dropping it deletes the files.
 pub trait Stage: Send {
-    /// Writes a piece of a file. Pieces can arrive in any order, and more than once.
+    /// Writes a chunk of a file. Chunks can arrive in any order, and more than once.
     fn write_at(&mut self, file: &str, offset: u64, bytes: &[u8]) -> Result<(), EngineError>;
 
     /// The files written so far.
@@ -305,7 +305,7 @@ where
     result.unwrap_or_else(|| Err(EngineError::Corruption("the engine gave no view".into()).into()))
 }
 
-/// Checks the name of a checkpoint file. Names come from the network, and must not point outside the folder.
+/// Checks the name of a checkpoint file. Names come from the network, and must not point outside the directory.
 pub(crate) fn check_file_name(name: &str) -> Result<(), EngineError> {
     let ok = !name.is_empty()
         && name.len() <= 200

@@ -75,7 +75,7 @@ fn low_space_bytes(disk_bytes: u64) -> u64 {
     (disk_bytes / LOW_SPACE_DISK_DIVISOR).min(MAX_LOW_SPACE_BYTES)
 }
 
-/// The size of the disk of a folder, and its free space.
+/// The size of the disk of a directory, and its free space.
 fn disk_space(path: &Path) -> Result<(u64, u64), Errno> {
     let disk = statvfs(path)?;
     let block = disk.fragment_size() as u64;
@@ -83,12 +83,12 @@ fn disk_space(path: &Path) -> Result<(u64, u64), Errno> {
 }
 
 impl Reserve {
-    /// Opens the reserve in the engine's folder, or creates it if there is enough space.
+    /// Opens the reserve in the engine's directory, or creates it if there is enough space.
     pub fn open(root: &Path) -> Self {
         let path = root.join(FILE);
         let mut found = fs::metadata(&path).map(|file| file.len()).ok().filter(|size| *size >= MIN_BYTES);
         let disk = disk_space(root).ok();
-        // If the folder was copied from a larger disk, its reserve can be too large for this one.
+        // If the directory was copied from a larger disk, its reserve can be too large for this one.
         if let (Some(size), Some((total, _))) = (found, disk)
             && size > max_reserve_bytes(total)
             && File::options().write(true).open(&path).and_then(|file| file.set_len(max_reserve_bytes(total))).is_ok()
@@ -184,7 +184,7 @@ fn allocate(path: &Path, size_bytes: u64) -> io::Result<()> {
         Err(error) => return Err(error.into()),
     }
     file.sync_all()?;
-    files::sync_folder(path.parent().unwrap_or(path)).map_err(io::Error::other)
+    files::sync_dir(path.parent().unwrap_or(path)).map_err(io::Error::other)
 }
 
 #[cfg(test)]
@@ -224,26 +224,26 @@ mod tests {
 
     #[test]
     fn a_reserve_from_a_larger_disk_shrinks() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join(FILE);
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join(FILE);
         // A sparse file is enough, because only its length matters here.
         File::create(&path).unwrap().set_len(MAX_BYTES * 4).unwrap();
-        Reserve::open(folder.path());
+        Reserve::open(dir.path());
         assert!(fs::metadata(&path).unwrap().len() <= MAX_BYTES);
     }
 
     #[test]
     fn the_reserve_is_created_released_once_and_created_again() {
-        let folder = tempfile::tempdir().unwrap();
-        let reserve = Reserve::open(folder.path());
+        let dir = tempfile::tempdir().unwrap();
+        let reserve = Reserve::open(dir.path());
         assert_eq!(reserve.space(), Space::Enough, "the machine that runs this test has space");
-        let size = fs::metadata(folder.path().join(FILE)).unwrap().len();
+        let size = fs::metadata(dir.path().join(FILE)).unwrap().len();
         assert!((MIN_BYTES..=MAX_BYTES).contains(&size));
         assert!(reserve.release());
         assert!(!reserve.release());
         assert_eq!(reserve.space(), Space::Exhausted);
-        assert!(!folder.path().join(FILE).exists());
+        assert!(!dir.path().join(FILE).exists());
         assert_eq!(reserve.check(), Space::Enough);
-        assert!(folder.path().join(FILE).exists());
+        assert!(dir.path().join(FILE).exists());
     }
 }

@@ -82,7 +82,7 @@ impl SnapshotSink {
         Self { machine, stage, digests: HashMap::new(), is_verified: false }
     }
 
-    /// Writes a piece of a file. Pieces can arrive in any order, and more than once.
+    /// Writes a chunk of a file. Chunks can arrive in any order, and more than once.
     pub fn write_at(&mut self, file: &str, offset: u64, bytes: &[u8]) -> Result<(), StoreError> {
         self.stage.write_at(file, offset, bytes)?;
         let digest = self.digests.entry(file.to_owned()).or_insert_with(|| Some(PartialDigest::default()));

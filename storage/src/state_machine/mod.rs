@@ -209,11 +209,11 @@ impl StateMachine {
             let mut overlay = Overlay::new(view, &recent, head, leases);
             let mut results = Vec::with_capacity(batch.entries.len());
             for entry in &batch.entries {
-                let mut answers = Vec::with_capacity(entry.commands.len());
+                let mut responses = Vec::with_capacity(entry.commands.len());
                 for command in &entry.commands {
-                    answers.push(transaction::execute(&mut overlay, entry.term, command)?);
+                    responses.push(transaction::execute(&mut overlay, entry.term, command)?);
                 }
-                results.push(answers);
+                results.push(responses);
             }
             let evaluated = EvaluatedBatch {
                 head: overlay.head,

@@ -140,10 +140,10 @@ async fn a_watch_fails_if_its_revision_is_compacted_meanwhile() {
 /// the correct state or reports that the revision is compacted.
 #[test]
 fn reads_of_old_revisions_are_correct_or_fail() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let mut options = RocksOptions::for_state();
     options.write_buffer_bytes = 64 << 10;
-    let engine = RocksEngine::open(folder.path(), options).unwrap();
+    let engine = RocksEngine::open(dir.path(), options).unwrap();
     let machine = StateMachine::open(Arc::new(engine.clone())).unwrap();
     let (keys, last) = (10, 4000);
     let expected = |key: u64, at: u64| ((at + 1).saturating_sub(keys).max(1)..=at).rev().find(|revision| revision % keys == key);

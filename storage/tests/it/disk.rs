@@ -1,4 +1,4 @@
-//! The folder of a RocksDB engine: formats, locks, leftovers of a crash, and a full disk.
+//! The directory of a RocksDB engine: formats, locks, leftovers of a crash, and a full disk.
 
 use std::{
     fs::{self, File},
@@ -37,16 +37,16 @@ fn names(path: &Path) -> Vec<String> {
 
 #[test]
 fn a_newer_format_is_rejected_without_changes() {
-    let folder = TempDir::new().unwrap();
-    fs::write(folder.path().join("FORMAT"), "trireme storage format 2\n").unwrap();
-    let error = open(folder.path()).err().unwrap();
+    let dir = TempDir::new().unwrap();
+    fs::write(dir.path().join("FORMAT"), "trireme storage format 2\n").unwrap();
+    let error = open(dir.path()).err().unwrap();
     assert_eq!(
         error.to_string(),
         "storage was written by a newer version of trireme: its format is 2, this version knows up to 1"
     );
-    assert_eq!(names(folder.path()), ["FORMAT"]);
-    fs::write(folder.path().join("FORMAT"), "something else").unwrap();
-    assert!(matches!(open(folder.path()), Err(EngineError::Corruption(_))));
+    assert_eq!(names(dir.path()), ["FORMAT"]);
+    fs::write(dir.path().join("FORMAT"), "something else").unwrap();
+    assert!(matches!(open(dir.path()), Err(EngineError::Corruption(_))));
 }
 
 #[test]
@@ -79,23 +79,23 @@ fn the_store_of_another_cluster_is_rejected() {
 }
 
 #[test]
-fn a_folder_cannot_be_opened_twice() {
-    let folder = TempDir::new().unwrap();
-    let engine = open(folder.path()).unwrap();
-    let error = open(folder.path()).err().unwrap().to_string();
+fn a_directory_cannot_be_opened_twice() {
+    let dir = TempDir::new().unwrap();
+    let engine = open(dir.path()).unwrap();
+    let error = open(dir.path()).err().unwrap().to_string();
     assert!(error.ends_with("data-1: it is in use by another process"), "{error}");
     drop(engine);
-    open(folder.path()).unwrap();
+    open(dir.path()).unwrap();
 }
 
 #[test]
 fn all_data_survive_a_restart() {
-    let folder = TempDir::new().unwrap();
-    let machine = StateMachine::open(Arc::new(open(folder.path()).unwrap())).unwrap();
+    let dir = TempDir::new().unwrap();
+    let machine = StateMachine::open(Arc::new(open(dir.path()).unwrap())).unwrap();
     machine.apply(&batch(1, &[put("a", "1"), put("b", "2")])).unwrap();
     let before = (machine.applied(), machine.hash());
     drop(machine);
-    let machine = StateMachine::open(Arc::new(open(folder.path()).unwrap())).unwrap();
+    let machine = StateMachine::open(Arc::new(open(dir.path()).unwrap())).unwrap();
     assert_eq!((machine.applied(), machine.hash()), before);
     assert_eq!(machine.range(&RangeRequest::new(KeyRange::all())).unwrap().count, 2);
 }
@@ -103,54 +103,54 @@ fn all_data_survive_a_restart() {
 /// A crash during an install leaves the old state until the pointer is replaced, and the new state after that.
 #[test]
 fn a_crash_during_an_install_leaves_the_old_or_the_new_state() {
-    let (folder, source) = (TempDir::new().unwrap(), engines::rocks());
-    let engine = open(folder.path()).unwrap();
+    let (dir, source) = (TempDir::new().unwrap(), engines::rocks());
+    let engine = open(dir.path()).unwrap();
     StateMachine::open(Arc::new(engine.clone())).unwrap().apply(&batch(1, &[put("old", "1")])).unwrap();
     let old = dump(&engine);
     StateMachine::open(Arc::clone(&source.engine)).unwrap().apply(&batch(2, &[put("new", "1"), put("new", "2")])).unwrap();
     let new = dump(source.engine.as_ref());
     drop(engine);
 
-    // Crashes while files arrive, after the folder was renamed, and while the pointer is written.
+    // Crashes while files arrive, after the directory was renamed, and while the pointer is written.
     let checkpoint = source.engine.checkpoint().unwrap();
     for leftover in ["stage-1", "checkpoint-3", "data-2"] {
-        let path = folder.path().join(leftover);
+        let path = dir.path().join(leftover);
         fs::create_dir(&path).unwrap();
         for file in checkpoint.files() {
             fs::write(path.join(&file.name), checkpoint.read_at(&file.name, 0, file.size_bytes as usize).unwrap()).unwrap();
         }
     }
-    fs::write(folder.path().join("DATA.new"), "data").unwrap();
-    let engine = open(folder.path()).unwrap();
+    fs::write(dir.path().join("DATA.new"), "data").unwrap();
+    let engine = open(dir.path()).unwrap();
     assert_eq!(dump(&engine), old);
     assert!(
-        names(folder.path()).iter().all(|name| ["DATA.new", "FORMAT", "data-1", "reserve"].contains(&name.as_str())),
+        names(dir.path()).iter().all(|name| ["DATA.new", "FORMAT", "data-1", "reserve"].contains(&name.as_str())),
         "{:?}",
-        names(folder.path())
+        names(dir.path())
     );
 
-    // A crash after the pointer was replaced, before the old folder was removed.
+    // A crash after the pointer was replaced, before the old directory was removed.
     copy(source.engine.as_ref(), &engine, &mut |_| Ok(())).unwrap();
     assert_eq!(dump(&engine), new);
     drop(engine);
-    fs::create_dir(folder.path().join("data-1")).unwrap();
-    let engine = open(folder.path()).unwrap();
+    fs::create_dir(dir.path().join("data-1")).unwrap();
+    let engine = open(dir.path()).unwrap();
     assert_eq!(dump(&engine), new);
-    assert!(!names(folder.path()).contains(&"data-1".to_owned()));
+    assert!(!names(dir.path()).contains(&"data-1".to_owned()));
 }
 
 #[test]
 fn dropping_a_snapshot_deletes_its_files() {
-    let folder = TempDir::new().unwrap();
-    let machine = StateMachine::open(Arc::new(open(folder.path()).unwrap())).unwrap();
+    let dir = TempDir::new().unwrap();
+    let machine = StateMachine::open(Arc::new(open(dir.path()).unwrap())).unwrap();
     machine.apply(&batch(1, &[put("a", "1")])).unwrap();
-    let before = names(folder.path());
+    let before = names(dir.path());
     let snapshot = machine.begin_snapshot().unwrap();
-    assert_ne!(names(folder.path()), before);
+    assert_ne!(names(dir.path()), before);
     drop(snapshot);
     let sink = machine.begin_install().unwrap();
     drop(sink);
-    assert_eq!(names(folder.path()), before);
+    assert_eq!(names(dir.path()), before);
 }
 
 #[test]
@@ -177,15 +177,15 @@ fn compaction_deletes_history_and_keeps_current_values() {
 #[test]
 #[ignore = "mounts a small tmpfs, which only root can do"]
 fn writes_fail_on_a_full_disk_and_work_again_with_free_space() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let mount = |arguments: &[&str]| {
-        let status = std::process::Command::new(arguments[0]).args(&arguments[1..]).arg(folder.path()).status().unwrap();
+        let status = std::process::Command::new(arguments[0]).args(&arguments[1..]).arg(dir.path()).status().unwrap();
         assert!(status.success(), "{arguments:?}");
     };
     mount(&["mount", "-t", "tmpfs", "-o", "size=24m", "trireme-test"]);
-    let ballast = folder.path().join("ballast");
+    let ballast = dir.path().join("ballast");
     fs::write(&ballast, vec![0; 12 << 20]).unwrap();
-    let engine = open(&folder.path().join("state")).unwrap();
+    let engine = open(&dir.path().join("state")).unwrap();
     let machine = StateMachine::open(Arc::new(engine.clone())).unwrap();
     assert_eq!(engine.space(), Space::Enough);
     let value = "x".repeat(100_000);
@@ -241,7 +241,7 @@ fn writes_fail_on_a_full_disk_and_work_again_with_free_space() {
     machine.apply(&next(number + 1)).unwrap();
     let before = machine.hash();
     drop((machine, engine));
-    let machine = StateMachine::open(Arc::new(open(&folder.path().join("state")).unwrap())).unwrap();
+    let machine = StateMachine::open(Arc::new(open(&dir.path().join("state")).unwrap())).unwrap();
     assert_eq!(machine.hash(), before);
     drop(machine);
     mount(&["umount"]);

@@ -10,27 +10,27 @@ use trireme_storage::engine::{
     rocks::{RocksEngine, RocksOptions},
 };
 
-/// An engine and its temporary folder.
+/// An engine and its temporary directory.
 pub struct Fixture {
     pub engine: Arc<dyn Engine>,
     pub name: &'static str,
-    _folder: Option<TempDir>,
+    _dir: Option<TempDir>,
 }
 
 pub fn memory() -> Fixture {
-    Fixture { engine: Arc::new(MemoryEngine::new()), name: "memory", _folder: None }
+    Fixture { engine: Arc::new(MemoryEngine::new()), name: "memory", _dir: None }
 }
 
 pub fn rocks() -> Fixture {
-    let folder = tempfile::tempdir().unwrap();
-    let engine = RocksEngine::open(folder.path(), RocksOptions::for_state()).unwrap();
-    Fixture { engine: Arc::new(engine), name: "rocks", _folder: Some(folder) }
+    let dir = tempfile::tempdir().unwrap();
+    let engine = RocksEngine::open(dir.path(), RocksOptions::for_state()).unwrap();
+    Fixture { engine: Arc::new(engine), name: "rocks", _dir: Some(dir) }
 }
 
 pub fn rocks_log() -> Fixture {
-    let folder = tempfile::tempdir().unwrap();
-    let engine = RocksEngine::open(folder.path(), RocksOptions::for_log()).unwrap();
-    Fixture { engine: Arc::new(engine), name: "rocks log", _folder: Some(folder) }
+    let dir = tempfile::tempdir().unwrap();
+    let engine = RocksEngine::open(dir.path(), RocksOptions::for_log()).unwrap();
+    Fixture { engine: Arc::new(engine), name: "rocks log", _dir: Some(dir) }
 }
 
 pub fn both() -> [Fixture; 2] {
@@ -54,7 +54,7 @@ pub fn dump(engine: &dyn Engine) -> Vec<(Keyspace, Rows)> {
     engine::read(engine, |view| Ok::<_, EngineError>(spaces.map(|space| (space, scan(view, space, b"", b""))).to_vec())).unwrap()
 }
 
-/// Copies a checkpoint of one engine into another, in small pieces.
+/// Copies a checkpoint of one engine into another, in small chunks.
 pub fn copy(
     from: &dyn Engine,
     to: &dyn Engine,
@@ -66,51 +66,51 @@ pub fn copy(
         let mut offset = 0;
         stage.write_at(&file.name, 0, &[])?;
         while offset < file.size_bytes {
-            let piece = checkpoint.read_at(&file.name, offset, 1000)?;
-            stage.write_at(&file.name, offset, &piece)?;
-            offset += piece.len() as u64;
+            let chunk = checkpoint.read_at(&file.name, offset, 1000)?;
+            stage.write_at(&file.name, offset, &chunk)?;
+            offset += chunk.len() as u64;
         }
     }
     stage.commit(validate)
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum Operation {
     Put(u8, u8),
     Delete(u8),
     DeleteRange(u8, u8),
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = Operation> {
     prop_oneof![
-        4 => (0..20_u8, any::<u8>()).prop_map(|(key, value)| Step::Put(key, value)),
-        1 => (0..20_u8).prop_map(Step::Delete),
-        1 => (0..20_u8, 0..20_u8).prop_map(|(start, end)| Step::DeleteRange(start, end)),
+        4 => (0..20_u8, any::<u8>()).prop_map(|(key, value)| Operation::Put(key, value)),
+        1 => (0..20_u8).prop_map(Operation::Delete),
+        1 => (0..20_u8, 0..20_u8).prop_map(|(start, end)| Operation::DeleteRange(start, end)),
     ]
 }
 
-fn build(steps: &[Step]) -> WriteBatch {
+fn build(steps: &[Operation]) -> WriteBatch {
     let mut batch = WriteBatch::new();
     for step in steps {
         match *step {
-            Step::Put(key, value) => batch.put(Keyspace::Current, vec![key], vec![value]),
-            Step::Delete(key) => batch.delete(Keyspace::Current, vec![key]),
-            Step::DeleteRange(start, end) => batch.delete_range(Keyspace::Current, vec![start], vec![end]),
+            Operation::Put(key, value) => batch.put(Keyspace::Current, vec![key], vec![value]),
+            Operation::Delete(key) => batch.delete(Keyspace::Current, vec![key]),
+            Operation::DeleteRange(start, end) => batch.delete_range(Keyspace::Current, vec![start], vec![end]),
         }
     }
     batch
 }
 
-fn apply(model: &mut BTreeMap<u8, u8>, steps: &[Step]) {
+fn apply(model: &mut BTreeMap<u8, u8>, steps: &[Operation]) {
     for step in steps {
         match *step {
-            Step::Put(key, value) => {
+            Operation::Put(key, value) => {
                 model.insert(key, value);
             }
-            Step::Delete(key) => {
+            Operation::Delete(key) => {
                 model.remove(&key);
             }
-            Step::DeleteRange(start, end) => model.retain(|key, _| *key < start || *key >= end),
+            Operation::DeleteRange(start, end) => model.retain(|key, _| *key < start || *key >= end),
         }
     }
 }
@@ -219,7 +219,7 @@ fn a_failed_validation_changes_nothing() {
 }
 
 #[test]
-fn file_names_outside_the_folder_are_rejected() {
+fn file_names_outside_the_directory_are_rejected() {
     for fixture in both() {
         for name in ["", "..", "../x", "/etc/x", "a/b", ".hidden", "a\0b"] {
             let mut stage = fixture.engine.stage().unwrap();

@@ -13,19 +13,19 @@ use trireme_storage::{
 use crate::engines;
 
 #[derive(Clone, Debug)]
-enum Step {
+enum Operation {
     Append(usize, usize),
     Truncate(u64),
     Purge(u64),
     Reopen,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = Operation> {
     prop_oneof![
-        5 => (1..5_usize, 0..400_usize).prop_map(|(count, size)| Step::Append(count, size)),
-        1 => (1..40_u64).prop_map(Step::Truncate),
-        1 => (1..40_u64).prop_map(Step::Purge),
-        1 => Just(Step::Reopen),
+        5 => (1..5_usize, 0..400_usize).prop_map(|(count, size)| Operation::Append(count, size)),
+        1 => (1..40_u64).prop_map(Operation::Truncate),
+        1 => (1..40_u64).prop_map(Operation::Purge),
+        1 => Just(Operation::Reopen),
     ]
 }
 
@@ -57,13 +57,13 @@ fn check(log: &RaftLog, model: &BTreeMap<u64, Bytes>, purged: Option<u64>, max_b
 }
 
 /// `open_engine` is called again each time the log is reopened.
-fn run(open_engine: impl Fn() -> Arc<dyn Engine>, steps: &[Step], max_bytes: usize) -> Result<(), TestCaseError> {
+fn run(open_engine: impl Fn() -> Arc<dyn Engine>, steps: &[Operation], max_bytes: usize) -> Result<(), TestCaseError> {
     let mut log = RaftLog::open(open_engine()).unwrap();
     let mut model: BTreeMap<u64, Bytes> = BTreeMap::new();
     let mut purged: Option<u64> = None;
     for (salt, step) in steps.iter().enumerate() {
         match *step {
-            Step::Append(count, size) => {
+            Operation::Append(count, size) => {
                 let next = model.keys().next_back().copied().or(purged).map_or(1, |last| last + 1);
                 let records: Vec<LogRecord> = (next..next + count as u64).map(|index| record(index, size, salt)).collect();
                 model.extend(records.iter().map(|record| (record.index, record.record.clone())));
@@ -71,18 +71,18 @@ fn run(open_engine: impl Fn() -> Arc<dyn Engine>, steps: &[Step], max_bytes: usi
                 let gap = log.append(&[record(next + 1000, 0, salt)]);
                 prop_assert_eq!(gap, Err(LogError::Gap { expected: next + count as u64, found: next + 1000 }));
             }
-            Step::Truncate(index) => {
+            Operation::Truncate(index) => {
                 log.truncate_from(index).unwrap();
                 model.retain(|at, _| *at < index);
             }
-            Step::Purge(index) => {
+            Operation::Purge(index) => {
                 log.purge_through(index, Bytes::from(format!("marker {index}"))).unwrap();
                 if purged.is_none_or(|purged| purged <= index) {
                     purged = Some(index);
                     model.retain(|at, _| *at > index);
                 }
             }
-            Step::Reopen => {
+            Operation::Reopen => {
                 drop(log);
                 log = RaftLog::open(open_engine()).unwrap();
             }
@@ -106,12 +106,12 @@ proptest! {
     #[test]
     fn the_log_in_segments_behaves_like_a_map(steps in prop::collection::vec(step(), 1..40), max_bytes in 0..150_000_usize) {
         let enlarge = |step| match step {
-            Step::Append(count, size) => Step::Append(count, size * 100),
+            Operation::Append(count, size) => Operation::Append(count, size * 100),
             other => other,
         };
-        let steps: Vec<Step> = steps.into_iter().map(enlarge).chain([Step::Reopen]).collect();
-        let folder = tempfile::tempdir().unwrap();
-        run(|| Arc::new(SegmentEngine::open(folder.path()).unwrap()), &steps, max_bytes)?;
+        let steps: Vec<Operation> = steps.into_iter().map(enlarge).chain([Operation::Reopen]).collect();
+        let dir = tempfile::tempdir().unwrap();
+        run(|| Arc::new(SegmentEngine::open(dir.path()).unwrap()), &steps, max_bytes)?;
     }
 }
 

@@ -20,8 +20,8 @@ const RECORD_BYTES: usize = 100_000;
 const LAST: u64 = 25;
 
 /// Opens the log as the releases do.
-fn open_format_1(folder: &Path) -> Result<RaftLog, LogError> {
-    RaftLog::open(Arc::new(RocksEngine::open(folder, RocksOptions::for_log())?))
+fn open_format_1(dir: &Path) -> Result<RaftLog, LogError> {
+    RaftLog::open(Arc::new(RocksEngine::open(dir, RocksOptions::for_log())?))
 }
 
 fn fill(log: RaftLog) {
@@ -36,38 +36,38 @@ fn assert_whole(log: &RaftLog, last: u64) {
     assert!(log.read(0..99, usize::MAX).unwrap().into_iter().eq((3..=last).map(|index| record(index, RECORD_BYTES))));
 }
 
-fn assert_releases_refuse(folder: &Path) {
-    assert_eq!(open_format_1(folder).err(), Some(EngineError::NewerFormat { found: 2, supported: 1 }.into()));
+fn assert_releases_refuse(dir: &Path) {
+    assert_eq!(open_format_1(dir).err(), Some(EngineError::NewerFormat { found: 2, supported: 1 }.into()));
 }
 
-/// Runs a script in `folder`. `$OLD` and `$NEW` are the log before and after a conversion.
-fn run(script: &str, folder: &Path, old: &Path, new: &Path) {
-    let status = Command::new("sh").args(["-ec", script]).current_dir(folder).env("OLD", old).env("NEW", new).status();
+/// Runs a script in `dir`. `$OLD` and `$NEW` are the log before and after a conversion.
+fn run(script: &str, dir: &Path, old: &Path, new: &Path) {
+    let status = Command::new("sh").args(["-ec", script]).current_dir(dir).env("OLD", old).env("NEW", new).status();
     assert!(status.unwrap().success(), "{script}");
 }
 
-/// Checks the folder after each of `steps`, which do to its files what a conversion does.
+/// Checks the directory after each of `steps`, which do to its files what a conversion does.
 fn check_crashes(old: &Path, new: &Path, steps: &[&str]) {
     for done in 0..=steps.len() {
         let script = format!("cp -r $OLD/. .\n{}", steps[..done].join("\n"));
         for starts_release in [false, true] {
-            let folder = TempDir::new_in("/dev/shm").unwrap();
-            run(&script, folder.path(), old, new);
+            let dir = TempDir::new_in("/dev/shm").unwrap();
+            run(&script, dir.path(), old, new);
             let mut last = LAST;
-            if starts_release && is_in_rocksdb(folder.path()).unwrap() {
-                let log = open_format_1(folder.path()).unwrap();
+            if starts_release && is_in_rocksdb(dir.path()).unwrap() {
+                let log = open_format_1(dir.path()).unwrap();
                 assert_whole(&log, last);
                 // Segments that are left of a conversion lack this record.
                 last += 1;
                 log.append(&[record(last, RECORD_BYTES)]).unwrap();
             } else if starts_release {
-                assert_releases_refuse(folder.path());
-                convert_to_rocksdb(folder.path()).unwrap();
-                assert_whole(&open_format_1(folder.path()).unwrap(), last);
+                assert_releases_refuse(dir.path());
+                convert_to_rocksdb(dir.path()).unwrap();
+                assert_whole(&open_format_1(dir.path()).unwrap(), last);
             }
-            assert_whole(&open(folder.path()).unwrap(), last);
-            assert_releases_refuse(folder.path());
-            assert!(fs::read_dir(folder.path()).unwrap().all(|entry| entry.unwrap().path().is_file()), "{script}");
+            assert_whole(&open(dir.path()).unwrap(), last);
+            assert_releases_refuse(dir.path());
+            assert!(fs::read_dir(dir.path()).unwrap().all(|entry| entry.unwrap().path().is_file()), "{script}");
         }
     }
 }
@@ -85,7 +85,7 @@ fn before_and_after(open: fn(&Path) -> Result<RaftLog, LogError>, convert: impl 
 
 #[test]
 fn a_crash_during_the_conversion_to_segments_loses_nothing() {
-    let (old, new) = before_and_after(open_format_1, |folder| drop(open(folder).unwrap()));
+    let (old, new) = before_and_after(open_format_1, |dir| drop(open(dir).unwrap()));
     let steps = [
         "head -c 100 /dev/zero > 0000000001.segment",
         "cp $NEW/0000000001.segment $NEW/MANIFEST .",
@@ -100,7 +100,7 @@ fn a_crash_during_the_conversion_to_segments_loses_nothing() {
 
 #[test]
 fn a_crash_during_the_conversion_to_rocksdb_loses_nothing() {
-    let (old, new) = before_and_after(open, |folder| convert_to_rocksdb(folder).unwrap());
+    let (old, new) = before_and_after(open, |dir| convert_to_rocksdb(dir).unwrap());
     assert!(segment_files(new.path()).is_empty());
     let steps = [
         "mkdir stage-conversion; cp -r $NEW/FORMAT $NEW/data-1 stage-conversion",
@@ -113,42 +113,42 @@ fn a_crash_during_the_conversion_to_rocksdb_loses_nothing() {
 
 #[test]
 fn a_log_that_is_in_use_is_not_converted() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let assert_in_use = |error: EngineError| assert!(error.to_string().ends_with("in use by another process"), "{error}");
-    let log = open_format_1(folder.path()).unwrap();
-    assert_in_use(SegmentEngine::open(folder.path()).err().unwrap());
+    let log = open_format_1(dir.path()).unwrap();
+    assert_in_use(SegmentEngine::open(dir.path()).err().unwrap());
     drop(log);
-    let _log = open(folder.path()).unwrap();
-    assert_in_use(convert_to_rocksdb(folder.path()).unwrap_err());
+    let _log = open(dir.path()).unwrap();
+    assert_in_use(convert_to_rocksdb(dir.path()).unwrap_err());
 }
 
 #[test]
 fn segments_are_kept_if_the_file_with_the_format_is_lost() {
-    let folder = TempDir::new().unwrap();
-    fill(open(folder.path()).unwrap());
-    fs::remove_file(folder.path().join("FORMAT")).unwrap();
-    assert_whole(&open(folder.path()).unwrap(), LAST);
+    let dir = TempDir::new().unwrap();
+    fill(open(dir.path()).unwrap());
+    fs::remove_file(dir.path().join("FORMAT")).unwrap();
+    assert_whole(&open(dir.path()).unwrap(), LAST);
 }
 
 #[test]
 #[ignore = "mounts a small tmpfs, which only root can do"]
 fn a_full_disk_during_a_conversion_loses_nothing() {
     let disk = SmallDisk::mount();
-    let folder = disk.0.path().join("log");
-    fill(open_format_1(&folder).unwrap());
+    let dir = disk.0.path().join("log");
+    fill(open_format_1(&dir).unwrap());
     // This writes RocksDB's own log to tables, so that the space runs out in the conversion itself.
-    assert_whole(&open_format_1(&folder).unwrap(), LAST);
+    assert_whole(&open_format_1(&dir).unwrap(), LAST);
     disk.fill(3 << 19);
-    assert_eq!(SegmentEngine::open(&folder).err(), Some(EngineError::NoSpace));
-    assert!(segment_files(&folder).is_empty());
+    assert_eq!(SegmentEngine::open(&dir).err(), Some(EngineError::NoSpace));
+    assert!(segment_files(&dir).is_empty());
     disk.free();
-    assert_whole(&open_format_1(&folder).unwrap(), LAST);
-    assert_whole(&open(&folder).unwrap(), LAST);
+    assert_whole(&open_format_1(&dir).unwrap(), LAST);
+    assert_whole(&open(&dir).unwrap(), LAST);
 
     disk.fill(3 << 19);
-    assert_eq!(convert_to_rocksdb(&folder), Err(EngineError::NoSpace));
-    assert_whole(&open(&folder).unwrap(), LAST);
+    assert_eq!(convert_to_rocksdb(&dir), Err(EngineError::NoSpace));
+    assert_whole(&open(&dir).unwrap(), LAST);
     disk.free();
-    convert_to_rocksdb(&folder).unwrap();
-    assert_whole(&open_format_1(&folder).unwrap(), LAST);
+    convert_to_rocksdb(&dir).unwrap();
+    assert_whole(&open_format_1(&dir).unwrap(), LAST);
 }

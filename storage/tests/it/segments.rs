@@ -21,8 +21,8 @@ use trireme_storage::{
 
 const SECTOR_BYTES: usize = 512;
 
-pub fn open(folder: &Path) -> Result<RaftLog, LogError> {
-    RaftLog::open(Arc::new(SegmentEngine::open(folder)?))
+pub fn open(dir: &Path) -> Result<RaftLog, LogError> {
+    RaftLog::open(Arc::new(SegmentEngine::open(dir)?))
 }
 
 pub fn record(index: u64, size_bytes: usize) -> LogRecord {
@@ -30,8 +30,8 @@ pub fn record(index: u64, size_bytes: usize) -> LogRecord {
 }
 
 /// Oldest first.
-pub fn segment_files(folder: &Path) -> Vec<PathBuf> {
-    let mut files: Vec<PathBuf> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+pub fn segment_files(dir: &Path) -> Vec<PathBuf> {
+    let mut files: Vec<PathBuf> = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.retain(|file| file.extension().is_some_and(|extension| extension == "segment"));
     files.sort();
     files
@@ -45,24 +45,24 @@ fn overwrite(file: &Path, bytes: &[u8]) {
     fs::File::options().write(true).open(file).unwrap().write_all_at(bytes, 0).unwrap();
 }
 
-fn contents(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let files = segment_files(folder).into_iter().chain([folder.join("MANIFEST")]);
+fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let files = segment_files(dir).into_iter().chain([dir.join("MANIFEST")]);
     files.filter_map(|file| Some((file.clone(), fs::read(file).ok()?))).collect()
 }
 
 /// Both a master and the check refuse the log, name the file, and leave it as it is.
-fn assert_refused(folder: &Path, file: &Path, what: &str) {
-    let before = contents(folder);
-    let Err(LogError::Engine(EngineError::Corruption(message))) = open(folder) else { panic!("{what} was not refused") };
+fn assert_refused(dir: &Path, file: &Path, what: &str) {
+    let before = contents(dir);
+    let Err(LogError::Engine(EngineError::Corruption(message))) = open(dir) else { panic!("{what} was not refused") };
     assert!(message.starts_with(file.to_str().unwrap()), "{what}: {message}");
     assert!(message.ends_with("; replace this master, or restore a snapshot"), "{what}: {message}");
-    assert_eq!(verify::log(folder).unwrap().findings, [EngineError::Corruption(message).to_string()], "{what}");
-    assert!(contents(folder) == before, "{what}: the files have changed");
+    assert_eq!(verify::log(dir).unwrap().findings, [EngineError::Corruption(message).to_string()], "{what}");
+    assert!(contents(dir) == before, "{what}: the files have changed");
 }
 
 /// A log whose last two writes are record 1, and then a group of records.
 struct TwoWrites {
-    folder: TempDir,
+    dir: TempDir,
     segment: PathBuf,
     bytes: Vec<u8>,
     first: Range<usize>,
@@ -72,15 +72,15 @@ struct TwoWrites {
 impl TwoWrites {
     fn new(group: &[LogRecord]) -> Self {
         // In memory, because these tests open the log thousands of times, and each time syncs it.
-        let folder = TempDir::new_in("/dev/shm").unwrap();
-        let log = open(folder.path()).unwrap();
-        let segment = segment_files(folder.path()).remove(0);
+        let dir = TempDir::new_in("/dev/shm").unwrap();
+        let log = open(dir.path()).unwrap();
+        let segment = segment_files(dir.path()).remove(0);
         let start = used_bytes(&segment);
         log.append(&[record(1, 600)]).unwrap();
         let middle = used_bytes(&segment);
         log.append(group).unwrap();
         let end = used_bytes(&segment);
-        Self { bytes: fs::read(&segment).unwrap(), folder, segment, first: start..middle, last: middle..end }
+        Self { bytes: fs::read(&segment).unwrap(), dir, segment, first: start..middle, last: middle..end }
     }
 
     fn change(&self, change: impl FnOnce(&mut [u8])) {
@@ -92,11 +92,11 @@ impl TwoWrites {
     /// The group is gone as a whole, and the log goes on after record 1.
     fn assert_torn(&self, missing: &[Range<usize>]) {
         self.change(|bytes| missing.iter().for_each(|range| bytes[range.clone()].fill(0)));
-        let log = open(self.folder.path()).unwrap_or_else(|error| panic!("without {missing:?}: {error}"));
+        let log = open(self.dir.path()).unwrap_or_else(|error| panic!("without {missing:?}: {error}"));
         assert_eq!(log.read(0..9, usize::MAX).unwrap(), [record(1, 600)], "without {missing:?}");
         log.append(&[record(2, 5)]).unwrap();
         drop(log);
-        let log = open(self.folder.path()).unwrap();
+        let log = open(self.dir.path()).unwrap();
         assert_eq!(log.read(0..9, usize::MAX).unwrap(), [record(1, 600), record(2, 5)], "without {missing:?}");
     }
 }
@@ -105,7 +105,7 @@ impl TwoWrites {
 fn a_last_write_that_is_cut_at_any_byte_is_discarded() {
     for group in [vec![record(2, 300)], vec![record(2, 200), record(3, 0), record(4, 500)]] {
         let log = TwoWrites::new(&group);
-        assert_eq!(open(log.folder.path()).unwrap().read(2..9, usize::MAX).unwrap(), group);
+        assert_eq!(open(log.dir.path()).unwrap().read(2..9, usize::MAX).unwrap(), group);
         for cut in log.last.clone() {
             log.assert_torn(std::slice::from_ref(&(cut..log.last.end)));
         }
@@ -121,7 +121,7 @@ fn a_last_write_that_lacks_any_of_its_sectors_is_discarded() {
         log.assert_torn(&missing.map(|(_, sector)| sector.clone()).collect::<Vec<_>>());
     }
     log.change(|bytes| bytes[sectors[1].clone()].fill(0));
-    let report = verify::log(log.folder.path()).unwrap();
+    let report = verify::log(log.dir.path()).unwrap();
     assert!(report.is_sound() && report.remarks[0].contains("interrupted"), "{report:?}");
 }
 
@@ -131,7 +131,7 @@ fn a_flipped_bit_in_any_byte_of_a_write_is_refused() {
     let log = TwoWrites::new(&[LogRecord { index: 2, record: vec![0; 1100].into() }]);
     for position in 0..log.last.end {
         log.change(|bytes| bytes[position] ^= 1 << (position % 8));
-        assert_refused(log.folder.path(), &log.segment, &format!("a flipped bit in byte {position}"));
+        assert_refused(log.dir.path(), &log.segment, &format!("a flipped bit in byte {position}"));
     }
 }
 
@@ -141,69 +141,69 @@ fn zeros_before_the_last_write_are_refused() {
     for start in log.first.clone().step_by(SECTOR_BYTES) {
         for end in [start + SECTOR_BYTES, log.first.end] {
             log.change(|bytes| bytes[start..end].fill(0));
-            assert_refused(log.folder.path(), &log.segment, &format!("zeros from {start} to {end}"));
+            assert_refused(log.dir.path(), &log.segment, &format!("zeros from {start} to {end}"));
         }
     }
 }
 
 /// Records 1 to 30 in four segments, after a vote in the first one.
 fn long_log() -> TempDir {
-    let folder = TempDir::new().unwrap();
-    let log = open(folder.path()).unwrap();
+    let dir = TempDir::new().unwrap();
+    let log = open(dir.path()).unwrap();
     log.save_meta("vote", Bytes::from_static(b"term 3")).unwrap();
     for index in 1..=30 {
         log.append(&[record(index, 20_000)]).unwrap();
     }
     drop(log);
-    assert_eq!(segment_files(folder.path()).len(), 4);
-    folder
+    assert_eq!(segment_files(dir.path()).len(), 4);
+    dir
 }
 
 #[test]
 fn missing_and_shortened_files_are_refused() {
-    let folder = long_log();
-    for (file, whole) in contents(folder.path()) {
+    let dir = long_log();
+    for (file, whole) in contents(dir.path()) {
         fs::remove_file(&file).unwrap();
-        assert_refused(folder.path(), &file, "a missing file");
+        assert_refused(dir.path(), &file, "a missing file");
         for length in [0, whole.len() / 2, whole.len() - 1] {
             fs::write(&file, &whole[..length]).unwrap();
-            assert_refused(folder.path(), &file, &format!("a file of {length} bytes"));
+            assert_refused(dir.path(), &file, &format!("a file of {length} bytes"));
         }
         fs::write(&file, whole).unwrap();
     }
-    let report = verify::log(folder.path()).unwrap();
+    let report = verify::log(dir.path()).unwrap();
     assert!(report.is_sound() && report.remarks.is_empty(), "{report:?}");
     assert_eq!(report.contents, Contents::Log(LogContents { records: 30, first: Some(1), last: Some(30) }));
 }
 
 #[test]
 fn only_the_newest_segment_may_end_with_a_torn_write() {
-    let folder = long_log();
-    let closed = segment_files(folder.path()).remove(2);
+    let dir = long_log();
+    let closed = segment_files(dir.path()).remove(2);
     let mut bytes = fs::read(&closed).unwrap();
     bytes[used_bytes(&closed) - 100..].fill(0);
     overwrite(&closed, &bytes);
-    assert_refused(folder.path(), &closed, "a torn write in an older segment");
+    assert_refused(dir.path(), &closed, "a torn write in an older segment");
 }
 
 #[test]
 fn a_purge_removes_segments_and_keeps_the_vote() {
-    let folder = long_log();
-    let before = contents(folder.path());
-    open(folder.path()).unwrap().purge_through(10, Bytes::from_static(b"ten")).unwrap();
-    let kept = segment_files(folder.path());
+    let dir = long_log();
+    let before = contents(dir.path());
+    open(dir.path()).unwrap().purge_through(10, Bytes::from_static(b"ten")).unwrap();
+    let kept = segment_files(dir.path());
     assert_eq!(kept.len(), 2);
     let assert_purged = || {
-        let log = open(folder.path()).unwrap();
+        let log = open(dir.path()).unwrap();
         assert_eq!(log.meta("vote").unwrap().as_deref(), Some(b"term 3".as_slice()));
         assert_eq!(log.bounds().purged_marker.as_deref(), Some(b"ten".as_slice()));
         assert!(log.read(0..99, usize::MAX).unwrap().into_iter().eq((11..=30).map(|index| record(index, 20_000))));
         log.save_meta("other", Bytes::new()).unwrap();
-        assert_eq!(segment_files(folder.path()), kept);
+        assert_eq!(segment_files(dir.path()), kept);
     };
     assert_purged();
     let bring_back = |names: &[&str]| {
-        for file in names.iter().map(|name| folder.path().join(name)) {
+        for file in names.iter().map(|name| dir.path().join(name)) {
             fs::write(&file, &before[&file]).unwrap();
         }
     };
@@ -213,26 +213,26 @@ fn a_purge_removes_segments_and_keeps_the_vote() {
     bring_back(&["0000000002.segment"]);
     assert_purged();
     // A crash while the next segment was created, and while it was listed.
-    fs::write(folder.path().join("0000000005.segment"), [0; 100]).unwrap();
-    fs::write(folder.path().join("MANIFEST.new"), [1]).unwrap();
+    fs::write(dir.path().join("0000000005.segment"), [0; 100]).unwrap();
+    fs::write(dir.path().join("MANIFEST.new"), [1]).unwrap();
     assert_purged();
 }
 
 #[test]
 fn a_record_can_be_larger_than_a_segment() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let records = [record(1, 40_000), record(2, 9 << 20), record(3, 10)];
-    let log = open(folder.path()).unwrap();
+    let log = open(dir.path()).unwrap();
     records.chunks(1).for_each(|one| log.append(one).unwrap());
     drop(log);
-    assert!(open(folder.path()).unwrap().read(0..9, usize::MAX).unwrap() == records);
+    assert!(open(dir.path()).unwrap().read(0..9, usize::MAX).unwrap() == records);
 }
 
 #[test]
 fn damage_that_a_read_finds_ends_all_writes() {
-    let folder = long_log();
-    let log = open(folder.path()).unwrap();
-    overwrite(&segment_files(folder.path())[1], &[7; 100]);
+    let dir = long_log();
+    let log = open(dir.path()).unwrap();
+    overwrite(&segment_files(dir.path())[1], &[7; 100]);
     let error = log.read(1..30, usize::MAX).unwrap_err();
     assert!(matches!(error, LogError::Engine(EngineError::Corruption(_))), "{error}");
     assert_eq!(log.append(&[record(31, 10)]), Err(error));
@@ -240,15 +240,15 @@ fn damage_that_a_read_finds_ends_all_writes() {
 
 #[test]
 fn no_write_follows_a_failed_one() {
-    let folder = TempDir::new().unwrap();
-    let log = open(folder.path()).unwrap();
-    let obstacle = folder.path().join("MANIFEST.new");
+    let dir = TempDir::new().unwrap();
+    let log = open(dir.path()).unwrap();
+    let obstacle = dir.path().join("MANIFEST.new");
     fs::create_dir(&obstacle).unwrap();
     let error = log.append(&[record(1, 100_000)]).unwrap_err();
     fs::remove_dir(&obstacle).unwrap();
     assert_eq!(log.append(&[record(1, 10)]), Err(error));
     drop(log);
-    assert_eq!(open(folder.path()).unwrap().bounds().last, None);
+    assert_eq!(open(dir.path()).unwrap().bounds().last, None);
 }
 
 /// The planted bug `log/unsynced` relies on this.
@@ -256,8 +256,8 @@ fn no_write_follows_a_failed_one() {
 #[cfg(feature = "fail-points")]
 fn a_kill_that_is_a_power_cut_loses_unsynced_writes() {
     trireme_storage::fail_point::make_kills_power_cuts(trireme_storage::format::Purpose::Log).unwrap();
-    let folder = TempDir::new().unwrap();
-    let engine = SegmentEngine::open(folder.path()).unwrap();
+    let dir = TempDir::new().unwrap();
+    let engine = SegmentEngine::open(dir.path()).unwrap();
     let keys = ["a", "b", "c", "d"];
     for key in keys {
         let mut batch = WriteBatch::new();
@@ -267,33 +267,33 @@ fn a_kill_that_is_a_power_cut_loses_unsynced_writes() {
     let found = |engine: &SegmentEngine| keys.map(|key| engine.get(Keyspace::Log, key.as_bytes()).unwrap().is_some());
     assert_eq!(found(&engine), [true; 4]);
     drop(engine);
-    assert_eq!(found(&SegmentEngine::open(folder.path()).unwrap()), [true, true, false, false]);
+    assert_eq!(found(&SegmentEngine::open(dir.path()).unwrap()), [true, true, false, false]);
 }
 
 #[test]
 fn a_log_cannot_be_opened_twice() {
-    let folder = TempDir::new().unwrap();
-    let log = open(folder.path()).unwrap();
-    for error in [open(folder.path()).err().unwrap().to_string(), verify::log(folder.path()).unwrap_err().to_string()] {
+    let dir = TempDir::new().unwrap();
+    let log = open(dir.path()).unwrap();
+    for error in [open(dir.path()).err().unwrap().to_string(), verify::log(dir.path()).unwrap_err().to_string()] {
         assert!(error.ends_with(": it is in use by another process"), "{error}");
     }
     drop(log);
-    open(folder.path()).unwrap();
+    open(dir.path()).unwrap();
 }
 
 #[test]
 fn a_newer_format_is_refused_without_changes() {
-    let folder = TempDir::new().unwrap();
-    fs::write(folder.path().join("FORMAT"), "trireme storage format 3\n").unwrap();
-    assert_eq!(SegmentEngine::open(folder.path()).err(), Some(EngineError::NewerFormat { found: 3, supported: 2 }));
-    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+    let dir = TempDir::new().unwrap();
+    fs::write(dir.path().join("FORMAT"), "trireme storage format 3\n").unwrap();
+    assert_eq!(SegmentEngine::open(dir.path()).err(), Some(EngineError::NewerFormat { found: 3, supported: 2 }));
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
 }
 
 /// A change needs a new `LOG_FORMAT`, and code that still reads these bytes.
 #[test]
 fn golden_files() {
-    let folder = TempDir::new().unwrap();
-    let engine = SegmentEngine::open(folder.path()).unwrap();
+    let dir = TempDir::new().unwrap();
+    let engine = SegmentEngine::open(dir.path()).unwrap();
     let mut batch = WriteBatch::new();
     batch.put(Keyspace::Meta, "vote", "3");
     batch.put(Keyspace::Log, "a", "record");
@@ -304,7 +304,7 @@ fn golden_files() {
     large.put(Keyspace::Log, "e", vec![0; 70_000]);
     engine.write(&large, Durability::Sync).unwrap();
     drop(engine);
-    let read = |name: &str| Bytes::from(fs::read(folder.path().join(name)).unwrap());
+    let read = |name: &str| Bytes::from(fs::read(dir.path().join(name)).unwrap());
     assert_eq!(read("FORMAT"), "trireme storage format 2\n");
     let parts = [read("MANIFEST"), read("0000000001.segment").slice(..SECTOR_BYTES), read("0000000002.segment").slice(..32)];
     insta::assert_snapshot!(parts.map(|part| format!("{part:x}")).join("\n"));
@@ -315,10 +315,10 @@ pub struct SmallDisk(pub TempDir);
 
 impl SmallDisk {
     pub fn mount() -> Self {
-        let folder = TempDir::new().unwrap();
-        let status = Command::new("mount").args(["-t", "tmpfs", "-o", "size=24m", "trireme-test"]).arg(folder.path()).status();
+        let dir = TempDir::new().unwrap();
+        let status = Command::new("mount").args(["-t", "tmpfs", "-o", "size=24m", "trireme-test"]).arg(dir.path()).status();
         assert!(status.unwrap().success());
-        Self(folder)
+        Self(dir)
     }
 
     /// Leaves this many bytes free.
@@ -344,8 +344,8 @@ impl Drop for SmallDisk {
 #[ignore = "mounts a small tmpfs, which only root can do"]
 fn a_full_disk_loses_no_record() {
     let disk = SmallDisk::mount();
-    let folder = disk.0.path().join("log");
-    let engine = Arc::new(SegmentEngine::open(&folder).unwrap());
+    let dir = disk.0.path().join("log");
+    let engine = Arc::new(SegmentEngine::open(&dir).unwrap());
     let log = RaftLog::open(engine.clone()).unwrap();
     disk.fill(0);
     let refused = (1..1000).find_map(|index| log.append(&[record(index, 20_000)]).err());
@@ -356,19 +356,19 @@ fn a_full_disk_loses_no_record() {
 
     drop((log, engine));
     disk.fill(0);
-    let engine = Arc::new(SegmentEngine::open(&folder).unwrap());
+    let engine = Arc::new(SegmentEngine::open(&dir).unwrap());
     let log = RaftLog::open(engine.clone()).unwrap();
     log.save_meta("vote", Bytes::from_static(b"term 3")).unwrap();
-    let segments = segment_files(&folder).len();
+    let segments = segment_files(&dir).len();
     log.purge_through(10, Bytes::new()).unwrap();
     assert_eq!(log.append(&[record(last + 1, 20_000)]), Err(LogError::Engine(EngineError::NoSpace)));
 
     disk.free();
     assert_eq!(engine.check_space(), Space::Enough);
-    assert!(segment_files(&folder).len() < segments);
+    assert!(segment_files(&dir).len() < segments);
     log.append(&[record(last + 1, 20_000)]).unwrap();
     drop((log, engine));
-    let records = open(&folder).unwrap().read(0..1000, usize::MAX).unwrap();
+    let records = open(&dir).unwrap().read(0..1000, usize::MAX).unwrap();
     assert!(records.into_iter().eq((11..=last + 1).map(|index| record(index, 20_000))));
 }
 

@@ -30,12 +30,12 @@ fn uncompacted_rows(engine: &dyn Engine, compacted: Revision) -> Vec<(Keyspace, 
 
 fn send(source: &SnapshotSource, target: &StateMachine, manifest: &SnapshotManifest) -> Result<(), StoreError> {
     let mut sink = target.begin_install()?;
-    // In reverse order, and one piece twice, as can happen when a transfer is resumed.
+    // In reverse order, and one chunk twice, as can happen when a transfer is resumed.
     for file in source.files() {
-        let pieces: Vec<u64> = (0..file.size_bytes.div_ceil(700).max(1)).collect();
-        for piece in pieces.iter().rev().chain(pieces.first()) {
-            let bytes = source.read_at(&file.name, piece * 700, 700)?;
-            sink.write_at(&file.name, piece * 700, &bytes)?;
+        let chunks: Vec<u64> = (0..file.size_bytes.div_ceil(700).max(1)).collect();
+        for chunk in chunks.iter().rev().chain(chunks.first()) {
+            let bytes = source.read_at(&file.name, chunk * 700, 700)?;
+            sink.write_at(&file.name, chunk * 700, &bytes)?;
         }
     }
     sink.finish(manifest)
@@ -77,13 +77,13 @@ proptest! {
     }
 
     #[test]
-    fn a_portable_snapshot_has_the_same_state(batches in model::batches(), piece in 1..5000_usize) {
+    fn a_portable_snapshot_has_the_same_state(batches in model::batches(), chunk in 1..5000_usize) {
         for (source, target) in engines::both().into_iter().zip(engines::both()) {
             let [from, to] = [&source, &target].map(|fixture| StateMachine::open(Arc::clone(&fixture.engine)).unwrap());
             for (number, commands) in batches.iter().enumerate() {
                 from.apply(&batch(number, commands)).unwrap();
             }
-            receive(&to, &portable_snapshot(&from, piece)).unwrap();
+            receive(&to, &portable_snapshot(&from, chunk)).unwrap();
             let state = |of: &StateMachine| (of.applied(), of.hash(), of.leases(), of.compacted_revision());
             prop_assert_eq!(state(&to), state(&from));
             prop_assert_eq!(all_events(&to), all_events(&from));
@@ -120,18 +120,18 @@ proptest! {
     }
 }
 
-fn portable_snapshot(from: &StateMachine, piece_bytes: usize) -> Vec<u8> {
+fn portable_snapshot(from: &StateMachine, chunk_bytes: usize) -> Vec<u8> {
     let mut snapshot = PortableSnapshot::new(from.begin_snapshot().unwrap()).unwrap();
     let mut stream = Vec::new();
-    while let Some(piece) = snapshot.read(piece_bytes).unwrap() {
-        stream.extend_from_slice(&piece);
+    while let Some(chunk) = snapshot.read(chunk_bytes).unwrap() {
+        stream.extend_from_slice(&chunk);
     }
     stream
 }
 
 fn receive(to: &StateMachine, mut stream: &[u8]) -> Result<(), PortableError> {
     let mut sink = to.begin_install()?;
-    let description = portable::read(&mut stream, &mut |file, offset, piece| sink.write_at(file, offset, piece))?;
+    let description = portable::read(&mut stream, &mut |file, offset, chunk| sink.write_at(file, offset, chunk))?;
     Ok(sink.finish(&description.manifest)?)
 }
 

@@ -90,7 +90,7 @@ fn check_visit(
     Ok(())
 }
 
-/// Compares the leases, and at every revision the answers to all requests and the events of a watch.
+/// Compares the leases, and at every revision the responses to all requests and the events of a watch.
 fn check_everything(machine: &StateMachine, model: &Model, requests: &[RangeRequest]) -> Result<(), TestCaseError> {
     prop_assert_eq!(machine.revision(), model.revision());
     prop_assert_eq!(machine.compacted_revision(), model.compacted);

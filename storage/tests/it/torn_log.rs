@@ -11,14 +11,14 @@ use trireme_storage::{
     log::{LogError, LogRecord, RaftLog},
 };
 
-fn open(folder: &Path) -> Result<RaftLog, LogError> {
-    RaftLog::open(Arc::new(RocksEngine::open(folder, RocksOptions::for_log())?))
+fn open(dir: &Path) -> Result<RaftLog, LogError> {
+    RaftLog::open(Arc::new(RocksEngine::open(dir, RocksOptions::for_log())?))
 }
 
-/// Converts a copy of the folder.
-fn last_index_in_segments(folder: &Path) -> Result<Option<u64>, LogError> {
+/// Converts a copy of the directory.
+fn last_index_in_segments(dir: &Path) -> Result<Option<u64>, LogError> {
     let copy = tempfile::tempdir().unwrap();
-    let parts = ["FORMAT", "data-1"].map(|name| folder.join(name));
+    let parts = ["FORMAT", "data-1"].map(|name| dir.join(name));
     assert!(Command::new("cp").arg("-r").args(parts).arg(copy.path()).status().unwrap().success());
     Ok(RaftLog::open(Arc::new(SegmentEngine::open(copy.path())?))?.bounds().last)
 }
@@ -30,9 +30,9 @@ fn record(index: u64, size_bytes: usize) -> LogRecord {
 /// Writes records 1 to 3, lets `change` change RocksDB's log, and returns the last index that is then found. `change` also gets
 /// the offsets of records 2 and 3.
 fn last_index_after(last_bytes: usize, change: impl FnOnce(&mut Vec<u8>, usize, usize)) -> Result<u64, LogError> {
-    let folder = tempfile::tempdir().unwrap();
-    let log = open(folder.path()).unwrap();
-    let mut files = fs::read_dir(folder.path().join("data-1")).unwrap().map(|entry| entry.unwrap().path());
+    let dir = tempfile::tempdir().unwrap();
+    let log = open(dir.path()).unwrap();
+    let mut files = fs::read_dir(dir.path().join("data-1")).unwrap().map(|entry| entry.unwrap().path());
     let file = files.find(|file| file.extension().is_some_and(|extension| extension == "log")).unwrap();
     let append = |record: LogRecord| {
         log.append(&[record]).unwrap();
@@ -45,8 +45,8 @@ fn last_index_after(last_bytes: usize, change: impl FnOnce(&mut Vec<u8>, usize, 
     change(&mut bytes, second, third);
     fs::write(&file, &bytes).unwrap();
 
-    let converted = last_index_in_segments(folder.path());
-    let log = open(folder.path()).inspect_err(|_| {
+    let converted = last_index_in_segments(dir.path());
+    let log = open(dir.path()).inspect_err(|_| {
         assert_eq!(fs::read(&file).unwrap(), bytes, "damage is left as it is");
         assert!(matches!(converted, Err(LogError::Engine(EngineError::Corruption(_)))), "damage is not converted");
     })?;
@@ -54,7 +54,7 @@ fn last_index_after(last_bytes: usize, change: impl FnOnce(&mut Vec<u8>, usize, 
     assert_eq!(log.read(1..3, usize::MAX).unwrap(), [record(1, 100), record(2, 2000)][..last.min(2) as usize]);
     log.append(&[record(last + 1, 10)]).unwrap();
     drop(log);
-    assert_eq!(open(folder.path()).unwrap().bounds().last, Some(last + 1));
+    assert_eq!(open(dir.path()).unwrap().bounds().last, Some(last + 1));
     assert_eq!(converted, Ok(Some(last)));
     Ok(last)
 }

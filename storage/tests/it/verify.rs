@@ -30,13 +30,13 @@ use crate::{
     state::{batch, put},
 };
 
-fn open(folder: &Path) -> Arc<dyn Engine> {
-    Arc::new(RocksEngine::open(folder, RocksOptions::for_state()).unwrap())
+fn open(dir: &Path) -> Arc<dyn Engine> {
+    Arc::new(RocksEngine::open(dir, RocksOptions::for_state()).unwrap())
 }
 
 /// Creates a state with current, overwritten and deleted keys, a lease, and compacted revisions.
-fn create_state(folder: &Path) {
-    let machine = StateMachine::open(open(folder)).unwrap();
+fn create_state(dir: &Path) {
+    let machine = StateMachine::open(open(dir)).unwrap();
     let attached = Operation::Put {
         key: "leased".into(),
         value: trireme_storage::model::PutValue::Set("v".into()),
@@ -57,10 +57,10 @@ fn create_state(folder: &Path) {
     machine.flush().unwrap();
 }
 
-/// The paths, modification times and contents of all files in a folder.
-fn all_files(folder: &Path) -> Vec<(PathBuf, SystemTime, Vec<u8>)> {
+/// The paths, modification times and contents of all files in a directory.
+fn all_files(dir: &Path) -> Vec<(PathBuf, SystemTime, Vec<u8>)> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(folder).unwrap() {
+    for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             found.extend(all_files(&path));
@@ -81,14 +81,14 @@ fn state_of(report: &Report) -> verify::StateContents {
 
 #[test]
 fn an_intact_store_is_sound_and_not_changed() {
-    let folder = TempDir::new().unwrap();
-    create_state(folder.path());
+    let dir = TempDir::new().unwrap();
+    create_state(dir.path());
     for _ in 0..2 {
-        let before = all_files(folder.path());
-        let report = verify::state(folder.path()).unwrap();
+        let before = all_files(dir.path());
+        let report = verify::state(dir.path()).unwrap();
         assert!(report.is_sound(), "{report:?}");
-        assert_eq!(all_files(folder.path()), before, "the check changed something");
-        let machine = StateMachine::open(open(folder.path())).unwrap();
+        assert_eq!(all_files(dir.path()), before, "the check changed something");
+        let machine = StateMachine::open(open(dir.path())).unwrap();
         let held = state_of(&report);
         assert_eq!((held.revision, held.hash), machine.hash());
         assert_eq!((held.keys, held.leases, held.compacted), (machine.keys(), 1, Revision(400)));
@@ -103,25 +103,25 @@ fn machine_changes(machine: &StateMachine) -> u64 {
 }
 
 #[test]
-fn a_folder_without_a_store_or_with_a_newer_format_is_an_error() {
-    let folder = TempDir::new().unwrap();
-    assert!(matches!(verify::state(folder.path()), Err(EngineError::Io { .. })));
-    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
-    fs::write(folder.path().join("FORMAT"), "trireme storage format 99\n").unwrap();
-    assert!(matches!(verify::state(folder.path()), Err(EngineError::NewerFormat { found: 99, .. })));
+fn a_directory_without_a_store_or_with_a_newer_format_is_an_error() {
+    let dir = TempDir::new().unwrap();
+    assert!(matches!(verify::state(dir.path()), Err(EngineError::Io { .. })));
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+    fs::write(dir.path().join("FORMAT"), "trireme storage format 99\n").unwrap();
+    assert!(matches!(verify::state(dir.path()), Err(EngineError::NewerFormat { found: 99, .. })));
 }
 
 /// Changes rows without the log, and checks the state.
 fn report_after(change: impl FnOnce(&dyn Engine, &mut WriteBatch)) -> Report {
-    let folder = TempDir::new().unwrap();
-    create_state(folder.path());
+    let dir = TempDir::new().unwrap();
+    create_state(dir.path());
     {
-        let engine = open(folder.path());
+        let engine = open(dir.path());
         let mut rows = WriteBatch::new();
         change(engine.as_ref(), &mut rows);
         engine.write(&rows, Durability::Sync).unwrap();
     }
-    verify::state(folder.path()).unwrap()
+    verify::state(dir.path()).unwrap()
 }
 
 fn flipped(row: &Bytes, position: usize) -> Bytes {
@@ -190,11 +190,11 @@ fn inconsistent_rows_are_found() {
 
 #[test]
 fn a_damaged_table_is_not_passed_on_and_ends_all_writes() {
-    let folder = TempDir::new().unwrap();
-    create_state(folder.path());
-    let engine = RocksEngine::open(folder.path(), RocksOptions::for_state()).unwrap();
+    let dir = TempDir::new().unwrap();
+    create_state(dir.path());
+    let engine = RocksEngine::open(dir.path(), RocksOptions::for_state()).unwrap();
     engine.checkpoint().unwrap().verify().unwrap();
-    let files = all_files(folder.path()).into_iter().map(|(path, ..)| path);
+    let files = all_files(dir.path()).into_iter().map(|(path, ..)| path);
     for table in files.filter(|path| path.extension().is_some_and(|extension| extension == "sst")) {
         let mut bytes = fs::read(&table).unwrap();
         bytes[10] ^= 0x10;
@@ -210,10 +210,10 @@ fn a_damaged_table_is_not_passed_on_and_ends_all_writes() {
 
 #[test]
 fn damaged_tables_are_found_and_named() {
-    let folder = TempDir::new().unwrap();
-    create_state(folder.path());
-    drop(StateMachine::open(open(folder.path())).unwrap().begin_snapshot().unwrap());
-    let tables: Vec<PathBuf> = all_files(folder.path())
+    let dir = TempDir::new().unwrap();
+    create_state(dir.path());
+    drop(StateMachine::open(open(dir.path())).unwrap().begin_snapshot().unwrap());
+    let tables: Vec<PathBuf> = all_files(dir.path())
         .into_iter()
         .map(|(path, ..)| path)
         .filter(|path| path.extension().is_some_and(|extension| extension == "sst"))
@@ -226,7 +226,7 @@ fn damaged_tables_are_found_and_named() {
         damaged[10] ^= 0x10;
         fs::write(&table, &damaged).unwrap();
         let name = table.file_name().unwrap().to_str().unwrap();
-        let message = match verify::state(folder.path()) {
+        let message = match verify::state(dir.path()) {
             Ok(report) => {
                 assert!(!report.is_sound(), "{name}");
                 report.findings.join("\n")
@@ -235,35 +235,35 @@ fn damaged_tables_are_found_and_named() {
         };
         assert!(message.contains(name), "{name}: {message}");
         fs::write(&table, &damaged[..damaged.len() / 2]).unwrap();
-        let message = match verify::state(folder.path()) {
+        let message = match verify::state(dir.path()) {
             Ok(report) => report.findings.join("\n"),
             Err(error) => error.to_string(),
         };
         assert!(message.contains(name), "truncated: {name}: {message}");
         fs::write(&table, whole).unwrap();
     }
-    assert!(verify::state(folder.path()).unwrap().is_sound());
+    assert!(verify::state(dir.path()).unwrap().is_sound());
 }
 
 #[test]
 fn damaged_and_missing_log_records_are_found() {
-    check_log_records(|folder| Arc::new(SegmentEngine::open(folder).unwrap()));
-    check_log_records(|folder| Arc::new(RocksEngine::open(folder, RocksOptions::for_log()).unwrap()));
+    check_log_records(|dir| Arc::new(SegmentEngine::open(dir).unwrap()));
+    check_log_records(|dir| Arc::new(RocksEngine::open(dir, RocksOptions::for_log()).unwrap()));
 }
 
 fn check_log_records(open_engine: fn(&Path) -> Arc<dyn Engine>) {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let record = |index: u64| LogRecord { index, record: trireme_storage::codec::encode(&index).unwrap().into() };
-    let engine = || open_engine(folder.path());
+    let engine = || open_engine(dir.path());
     RaftLog::open(engine()).unwrap().append(&(1..=30).map(record).collect::<Vec<_>>()).unwrap();
-    let report = verify::log(folder.path()).unwrap();
+    let report = verify::log(dir.path()).unwrap();
     assert!(report.is_sound(), "{report:?}");
     assert_eq!(report.contents, Contents::Log(verify::LogContents { records: 30, first: Some(1), last: Some(30) }));
     let mut rows = WriteBatch::new();
     rows.delete(Keyspace::Log, 9_u64.to_be_bytes().to_vec());
     rows.put(Keyspace::Log, 20_u64.to_be_bytes().to_vec(), "not a record");
     engine().write(&rows, Durability::Sync).unwrap();
-    let report = verify::log(folder.path()).unwrap();
+    let report = verify::log(dir.path()).unwrap();
     assert_eq!(report.wrong, 2, "{report:?}");
     assert!(report.findings[0].contains("9 to 9 are missing") && report.findings[1].contains("log record 20"), "{report:?}");
 }
@@ -338,14 +338,14 @@ proptest! {
                 prop_assert_eq!(machine.content_at(revision), Ok(content));
             }
         }
-        let folder = TempDir::new().unwrap();
-        let stored = StateMachine::open(open(folder.path())).unwrap();
+        let dir = TempDir::new().unwrap();
+        let stored = StateMachine::open(open(dir.path())).unwrap();
         for (number, commands) in batches.iter().enumerate() {
             stored.apply(&batch(number, commands)).unwrap();
         }
         stored.flush().unwrap();
         drop(stored);
-        let report = verify::state(folder.path()).unwrap();
+        let report = verify::state(dir.path()).unwrap();
         prop_assert!(report.is_sound(), "{:?}", report);
     }
 }

@@ -23,7 +23,7 @@ fn security_settings_reach_the_masters_and_outlast_a_restart() {
     kubectl.ok(&["config", "set-credentials", "thief", "--token=s3cret2"]);
     assert!(kubectl.refused(&["--user=thief", "get", "--raw=/readyz"], "").contains("Unauthorized"));
 
-    let credential = cluster.folder().join("credential");
+    let credential = cluster.dir().join("credential");
     std::fs::write(
         &credential,
         json!({ "apiVersion": version, "kind": "ExecCredential", "status": { "token": "s3cret" } }).to_string(),

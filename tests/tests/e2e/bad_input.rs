@@ -19,8 +19,8 @@ const YAML: &str = "application/yaml";
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const PODS: &str = "/api/v1/namespaces/default/pods";
 
-fn trireme(arguments: &[&str], folder: &Path) -> Output {
-    Command::new(binary()).args(arguments).arg("--data-dir").arg(folder).output().expect("the binary runs")
+fn trireme(arguments: &[&str], dir: &Path) -> Output {
+    Command::new(binary()).args(arguments).arg("--data-dir").arg(dir).output().expect("the binary runs")
 }
 
 /// Checks that a command failed with one line on standard error that contains `reason`.
@@ -34,8 +34,8 @@ fn assert_one_line(output: &Output, reason: &str) {
 
 #[test]
 fn invalid_flags_are_refused_and_create_nothing() {
-    let parent = tempfile::tempdir().expect("a folder");
-    let folder = parent.path().join("cluster");
+    let parent = tempfile::tempdir().expect("a directory");
+    let dir = parent.path().join("cluster");
     let refused: &[(&[&str], &str)] = &[
         (&["up", "--masters", "0", "--runtime", "hollow"], "--masters must be between 1 and"),
         (&["up", "--nodes", "1000", "--runtime", "hollow"], "--nodes must be at most"),
@@ -49,37 +49,37 @@ fn invalid_flags_are_refused_and_create_nothing() {
         (&["up", "--zones", "node-1", "--runtime", "hollow"], "`node-1` is not a valid zone name"),
     ];
     for (arguments, reason) in refused {
-        assert_one_line(&trireme(arguments, &folder), reason);
-        assert!(!folder.exists(), "{arguments:?} left something behind");
+        assert_one_line(&trireme(arguments, &dir), reason);
+        assert!(!dir.exists(), "{arguments:?} left something behind");
     }
     // Errors of the command-line parser have a hint below the reason.
     for arguments in [&["up", "--runtime", "docker"][..], &["up", "--mastres", "3"], &["launch"]] {
-        let output = trireme(arguments, &folder);
+        let output = trireme(arguments, &dir);
         assert_eq!(output.status.code(), Some(2), "{arguments:?}");
         assert!(String::from_utf8_lossy(&output.stderr).starts_with("error: "), "{arguments:?}");
-        assert!(!folder.exists(), "{arguments:?} left something behind");
+        assert!(!dir.exists(), "{arguments:?} left something behind");
     }
 }
 
 #[test]
-fn a_folder_with_other_files_is_refused_and_not_changed() {
-    let folder = tempfile::tempdir().expect("a folder");
-    std::fs::write(folder.path().join("thesis.tex"), "the only copy").expect("a file");
-    assert_one_line(&trireme(&["up", "--runtime", "hollow", "--detach"], folder.path()), "is not empty and holds no cluster");
-    let left: Vec<_> = std::fs::read_dir(folder.path()).expect("the folder").collect();
+fn a_directory_with_other_files_is_refused_and_not_changed() {
+    let dir = tempfile::tempdir().expect("a directory");
+    std::fs::write(dir.path().join("thesis.tex"), "the only copy").expect("a file");
+    assert_one_line(&trireme(&["up", "--runtime", "hollow", "--detach"], dir.path()), "is not empty and holds no cluster");
+    let left: Vec<_> = std::fs::read_dir(dir.path()).expect("the directory").collect();
     assert_eq!(left.len(), 1, "{left:?}");
 }
 
 #[test]
 fn a_full_disk_is_reported_and_nothing_is_created() {
-    let disk = tempfile::tempdir().expect("a folder");
+    let disk = tempfile::tempdir().expect("a directory");
     let mount = |arguments: &[&str]| {
         let status = std::process::Command::new("mount").args(arguments).arg(disk.path()).status();
         assert!(status.expect("mount exists").success(), "this test mounts a small file system, which needs root");
     };
     mount(&["-t", "tmpfs", "-o", "size=8m", "tmpfs"]);
     let output = trireme(&["up", "--runtime", "hollow", "--detach"], &disk.path().join("cluster"));
-    let left: Vec<_> = std::fs::read_dir(disk.path()).expect("the folder").collect();
+    let left: Vec<_> = std::fs::read_dir(disk.path()).expect("the directory").collect();
     let unmounted = std::process::Command::new("umount").arg(disk.path()).status().expect("umount exists");
     assert!(unmounted.success());
     assert_one_line(&output, "has 8 MiB free and a cluster needs at least 256");
@@ -87,22 +87,22 @@ fn a_full_disk_is_reported_and_nothing_is_created() {
 }
 
 #[test]
-fn commands_report_that_a_folder_has_no_cluster() {
-    let folder = tempfile::tempdir().expect("a folder");
+fn commands_report_that_a_directory_has_no_cluster() {
+    let dir = tempfile::tempdir().expect("a directory");
     for arguments in [&["status"][..], &["down"], &["kill", "master-1"], &["image", "load", "/nowhere", "--name", "x"]] {
-        assert_one_line(&trireme(arguments, folder.path()), "holds no cluster");
+        assert_one_line(&trireme(arguments, dir.path()), "holds no cluster");
     }
 }
 
 #[test]
-fn a_suggested_purge_names_its_folder_and_asks_on_a_terminal() {
+fn a_suggested_purge_names_its_directory_and_asks_on_a_terminal() {
     let cluster = Cluster::start_with(Pods::Hollow, 1, &["--masters", "1"]);
-    let advice = format!("trireme down --purge --data-dir {}", cluster.folder().display());
+    let advice = format!("trireme down --purge --data-dir {}", cluster.dir().display());
     let refused = cluster.try_trireme(&["up", "-d", "--nodes", "3"]);
     assert_one_line(&refused, &format!("made with --nodes 1; leave the flag out to resume it, or delete it with `{advice}`"));
-    let purge = |answer: &str| {
+    let purge = |response: &str| {
         let terminal = nix::pty::openpty(None, None).unwrap();
-        nix::unistd::write(&terminal.master, answer.as_bytes()).unwrap();
+        nix::unistd::write(&terminal.master, response.as_bytes()).unwrap();
         let mut command = cluster.command(&["down", "--purge"]);
         let status = command.stdin(terminal.slave.try_clone().unwrap()).stderr(terminal.slave.try_clone().unwrap()).status();
         let mut shown = [0; 1000];
@@ -112,7 +112,7 @@ fn a_suggested_purge_names_its_folder_and_asks_on_a_terminal() {
     let (is_done, shown) = purge("\n");
     assert!(!is_done && shown.contains("a cluster of 1 master and 1 node, with all its objects"), "{shown}");
     assert_eq!(cluster.trireme(&["start", "master-1", "node-1"]).lines().count(), 2);
-    assert!(purge("y\n").0 && !cluster.folder().exists());
+    assert!(purge("y\n").0 && !cluster.dir().exists());
 }
 
 #[test]
@@ -126,10 +126,10 @@ fn a_wrong_value_in_a_settings_file_is_an_error_of_usage() {
 
 #[test]
 fn all_commands_check_endpoints_alike() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let copy = folder.path().join("copy").display().to_string();
+    let dir = tempfile::tempdir().expect("a directory");
+    let copy = dir.path().join("copy").display().to_string();
     for command in [&["member", "list"][..], &["leader", "move"], &["store", "hash"], &["snapshot", "save", &copy]] {
-        let elsewhere = |endpoint| trireme(&[command, &["--endpoints", endpoint]].concat(), folder.path());
+        let elsewhere = |endpoint| trireme(&[command, &["--endpoints", endpoint]].concat(), dir.path());
         assert_one_line(&elsewhere("m1:x"), "`m1:x` is not an endpoint; it must be of the form https://host:2379");
         assert_one_line(&elsewhere("http://m1"), "masters speak TLS only");
         assert_one_line(&elsewhere("m1"), "admin.crt does not exist; specify the certificates with --cacert, --cert and --key");
@@ -139,26 +139,25 @@ fn all_commands_check_endpoints_alike() {
 #[test]
 fn a_port_in_use_is_reported_and_nothing_is_started() {
     let _lock = lock_network();
-    let parent = tempfile::tempdir().expect("a folder");
-    let folder = parent.path().join("cluster");
+    let parent = tempfile::tempdir().expect("a directory");
+    let dir = parent.path().join("cluster");
     let base = free_ports();
     let taken = TcpListener::bind(("127.0.0.1", base + 2)).expect("the port was free");
-    let output =
-        trireme(&["up", "--detach", "--runtime", "hollow", "--netns", "none", "--port-base", &base.to_string()], &folder);
+    let output = trireme(&["up", "--detach", "--runtime", "hollow", "--netns", "none", "--port-base", &base.to_string()], &dir);
     assert_one_line(&output, &format!("127.0.0.1:{}", base + 2));
-    assert!(!folder.join("cluster.yaml").exists() && !folder.join("processes").exists());
+    assert!(!dir.join("cluster.yaml").exists() && !dir.join("processes").exists());
     drop(taken);
 }
 
 #[test]
 fn the_cluster_of_a_newer_version_is_refused_and_not_changed() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let description = "format: 99\nsomething-new: true\n";
-    fs::write(folder.path().join("cluster.yaml"), description).expect("the folder can be written");
+    fs::write(dir.path().join("cluster.yaml"), description).expect("the directory can be written");
     for command in ["up", "status", "down"] {
-        assert_one_line(&trireme(&[command], folder.path()), "was written by a newer trireme (format 99");
+        assert_one_line(&trireme(&[command], dir.path()), "was written by a newer trireme (format 99");
     }
-    assert_eq!(fs::read_to_string(folder.path().join("cluster.yaml")).expect("it exists"), description);
+    assert_eq!(fs::read_to_string(dir.path().join("cluster.yaml")).expect("it exists"), description);
 }
 
 /// The arguments of a running process, without the program.
@@ -297,9 +296,9 @@ fn refusals() -> Vec<Refusal> {
 
 async fn assert_refused(connection: &mut Connection, refusal: Refusal) {
     let asked = format!("{} {} {}", refusal.method, refusal.path, refusal.body.chars().take(120).collect::<String>());
-    let answer = connection.send(refusal.method, refusal.path, refusal.content_type, refusal.body).await;
-    let body = &answer.body;
-    assert_eq!(answer.code.as_u16(), refusal.code, "{asked}: {body}");
+    let response = connection.send(refusal.method, refusal.path, refusal.content_type, refusal.body).await;
+    let body = &response.body;
+    assert_eq!(response.code.as_u16(), refusal.code, "{asked}: {body}");
     assert_eq!(body["kind"], "Status", "{asked}: {body}");
     assert_eq!(body["code"], refusal.code, "{asked}: {body}");
     assert_eq!(body["reason"], refusal.reason, "{asked}: {body}");
@@ -323,9 +322,9 @@ async fn invalid_requests_are_refused_as_by_kubernetes_and_the_connection_stays_
     for (bytes, codes) in [(2_000_000, [413, 422]), (8_000_000, [413, 413])] {
         let large = json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "large" }, "data": { "x": "y".repeat(bytes) } });
         let mut one = Connection::open(cluster.port_base() + 1, &cluster.layout().pki()).await;
-        let answer = one.send(Method::POST, CONFIG_MAPS, JSON, large.to_string()).await;
-        assert!(codes.contains(&answer.code.as_u16()), "{bytes} bytes: {} {}", answer.code, answer.body);
-        assert_eq!(answer.body["kind"], "Status", "{bytes} bytes: {}", answer.body);
+        let response = one.send(Method::POST, CONFIG_MAPS, JSON, large.to_string()).await;
+        assert!(codes.contains(&response.code.as_u16()), "{bytes} bytes: {} {}", response.code, response.body);
+        assert_eq!(response.body["kind"], "Status", "{bytes} bytes: {}", response.body);
     }
 
     // A name that exists, and a stale resourceVersion.

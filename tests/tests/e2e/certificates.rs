@@ -35,7 +35,7 @@ struct Server {
     what: &'static str,
     port: u16,
     name: String,
-    folder: PathBuf,
+    dir: PathBuf,
     certificate: &'static str,
 }
 
@@ -45,11 +45,11 @@ fn servers(cluster: &Cluster) -> Vec<Server> {
     let base = cluster.port_base();
     let admin = cluster.layout().pki();
     let master = cluster.layout().process_pki("master-2");
-    let server = |what, port, name: &str, folder: &PathBuf, certificate| Server {
+    let server = |what, port, name: &str, dir: &PathBuf, certificate| Server {
         what,
         port,
         name: name.to_owned(),
-        folder: folder.clone(),
+        dir: dir.clone(),
         certificate,
     };
     vec![
@@ -102,7 +102,7 @@ async fn certificates_are_renewed_while_the_cluster_is_used() {
         let counts: Vec<_> = seen.iter().map(|(what, certificates)| (what, certificates.len())).collect();
         assert!(Instant::now() < deadline, "certificates are not renewed: {counts:?}");
         for server in &servers {
-            match server_certificate::fetch(server.port, &server.name, &server.folder, server.certificate).await {
+            match server_certificate::fetch(server.port, &server.name, &server.dir, server.certificate).await {
                 Ok(certificate) => drop(seen.entry(server.what).or_default().insert(certificate)),
                 Err(error) => {
                     // The files may be replaced while we read them.
@@ -167,16 +167,16 @@ fn certificates(cluster: &Cluster) -> Vec<Value> {
 
 fn check_status(cluster: &Cluster) {
     let rows = certificates(cluster);
-    // Each folder also has the authority's certificate: the administrator has 2, each of the 3 masters 4, and the node 2.
+    // Each directory also has the CA's certificate: the administrator has 2, each of the 3 masters 4, and the node 2.
     assert_eq!(rows.len(), 2 + 3 * 4 + 2, "{rows:?}");
     for row in &rows {
         let path = PathBuf::from(row["file"].as_str().expect("a file"));
-        let is_authority = path.ends_with("ca.crt");
+        let is_ca = path.ends_with("ca.crt");
         let key = row["key"].as_str().unwrap_or_default();
-        assert!(key == "fits" || (is_authority && key == "absent"), "{row}");
+        assert!(key == "fits" || (is_ca && key == "absent"), "{row}");
         assert_eq!(row["authority"], "CN=trireme-ca", "{row}");
         let left = row["secondsLeft"].as_i64().unwrap_or_default();
-        assert!(left > 0 && (is_authority || left <= 30), "{row}");
+        assert!(left > 0 && (is_ca || left <= 30), "{row}");
         let key_file = path.with_extension("key");
         if let Ok(metadata) = fs::metadata(&key_file) {
             assert_eq!(metadata.permissions().mode() & 0o777, 0o600, "{}", key_file.display());

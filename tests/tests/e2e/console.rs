@@ -16,14 +16,14 @@ fn run_in_browser(script: &str) {
     image::load_built(&cluster, demo::IMAGE, &image::busybox());
     // `cargo xtask console` puts a Node.js there if this machine's is too old, and `cargo xtask packages test` puts Helm there.
     let own_path = env::var_os("PATH").unwrap_or_default();
-    let tools = ["node/bin", "helm/bin"].map(|tool| cache::folder().join(tool));
+    let tools = ["node/bin", "helm/bin"].map(|tool| cache::dir().join(tool));
     let path = env::join_paths(tools.into_iter().chain(env::split_paths(&own_path)));
     let status = Command::new("npm")
         .args(["run", "--silent", script])
         .current_dir(std::env::current_dir().unwrap().join("../console/web"))
-        .env("PATH", path.expect("the folders have no colon"))
+        .env("PATH", path.expect("the directories have no colon"))
         .env("TRIREME_BIN", cluster::binary())
-        .env("TRIREME_DATA_DIR", cluster.folder())
+        .env("TRIREME_DATA_DIR", cluster.dir())
         .env("KUBECONFIG", cluster.layout().kubeconfig())
         .status();
     assert!(status.expect("npm runs; `cargo xtask console` installs it").success(), "`npm run {script}` failed");

@@ -18,7 +18,7 @@ use trireme_tests::{
 const JSON: &str = "application/json";
 const TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Changes the last byte of a value in a stopped master's folder.
+/// Changes the last byte of a value in a stopped master's directory.
 fn corrupt_value(master: &Path, key: &str) {
     let engine = RocksEngine::open(master.join("state"), RocksOptions::for_state()).expect("the master has stopped");
     let mut row = engine.get(Keyspace::Current, key.as_bytes()).expect("it can be read").expect("the key exists").to_vec();
@@ -50,15 +50,14 @@ async fn a_corrupt_master_stops_serving_and_the_others_continue() {
     assert!(cluster.trireme(&["store", "hash"]).contains("All 3 masters hold the same"));
     assert!(cluster.trireme(&["store", "verify"]).contains("All 3 masters hold the same"));
 
-    let folder = cluster.layout().process("master-2");
-    let verify =
-        || Command::new(binary()).args(["store", "verify", "--data-dir"]).arg(&folder).output().expect("the binary runs");
+    let dir = cluster.layout().process("master-2");
+    let verify = || Command::new(binary()).args(["store", "verify", "--data-dir"]).arg(&dir).output().expect("the binary runs");
     let busy = verify();
     assert!(!busy.status.success() && String::from_utf8_lossy(&busy.stderr).contains("is in use by process"), "{busy:?}");
     cluster.trireme(&["stop", "master-2"]);
     let whole = verify();
     assert!(whole.status.success() && String::from_utf8_lossy(&whole.stdout).contains("No damage was found"), "{whole:?}");
-    corrupt_value(&folder, "key");
+    corrupt_value(&dir, "key");
     let damaged = verify();
     let text = String::from_utf8_lossy(&damaged.stdout).into_owned();
     assert!(!damaged.status.success() && text.contains("something other than the log changed the values"), "{damaged:?}");
@@ -96,6 +95,6 @@ async fn a_corrupt_master_stops_serving_and_the_others_continue() {
         cluster.trireme(&["start", "master-2"]);
         wait_until_corruption_is_found(&cluster, "master-2").await;
     }
-    let log = fs::read_to_string(folder.join("trireme.log")).expect("the master has a log");
+    let log = fs::read_to_string(dir.join("trireme.log")).expect("the master has a log");
     assert!(log.contains("add a new one with an empty data directory"), "the log does not say how to repair the master");
 }

@@ -115,8 +115,8 @@ fn names_are_resolved_in_pods_and_without_masters() {
         ];
         for (name, expected) in names {
             until(&format!("{name} leads to {expected} without a master"), TIMEOUT, || async {
-                let answer = resolve(name).await?;
-                if answer.contains(expected) { Ok(()) } else { Err(answer) }
+                let response = resolve(name).await?;
+                if response.contains(expected) { Ok(()) } else { Err(response) }
             })
             .await;
         }
@@ -137,10 +137,12 @@ async fn a_cluster_can_have_another_domain() {
     kubectl.until("exec db-0 -- hostname -f", |name| name.trim() == "db-0.db.default.svc.corp.example").await;
     let search = kubectl.line("exec db-0 -- cat /etc/resolv.conf");
     assert!(search.contains("search default.svc.corp.example svc.corp.example corp.example"), "{search}");
-    kubectl.until("exec db-0 -- nslookup -type=a web.default.svc.corp.example", |answer| answer.contains("10.96.0.77")).await;
+    kubectl.until("exec db-0 -- nslookup -type=a web.default.svc.corp.example", |response| response.contains("10.96.0.77")).await;
     // The alias still leads to the usual domain.
     kubectl.ok(&["-n=kube-system", "annotate", "service/kube-dns", "trireme.io/dns-rewrite=*.cluster.local *.corp.example"]);
-    kubectl.until("exec db-0 -- nslookup -type=a alias.default.svc.corp.example", |answer| answer.contains("10.96.0.77")).await;
+    kubectl
+        .until("exec db-0 -- nslookup -type=a alias.default.svc.corp.example", |response| response.contains("10.96.0.77"))
+        .await;
 }
 
 #[test]

@@ -23,9 +23,9 @@ fn any_file_has(place: &Path, text: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_secret_is_on_no_disk_in_no_snapshot_and_not_in_the_etcd_api() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let [keys, policy, log, snapshot] =
-        ["keys", "policy", "audit/{name}.log", "snapshot"].map(|name| folder.path().join(name).display().to_string());
+        ["keys", "policy", "audit/{name}.log", "snapshot"].map(|name| dir.path().join(name).display().to_string());
     fs::write(&keys, KEYS).and_then(|()| fs::write(&policy, POLICY)).expect("two files");
     let flags = ["--encryption-provider-config", &keys, "--audit-policy-file", &policy, "--audit-log-path", &log];
     let cluster = Cluster::start_with(Pods::Hollow, 1, &flags);
@@ -35,19 +35,19 @@ async fn a_secret_is_on_no_disk_in_no_snapshot_and_not_in_the_etcd_api() {
         kubectl.ok_with_input(&["apply", "-f", "-"], &object);
     }
     cluster.trireme(&["snapshot", "save", &snapshot]);
-    let dump = folder.path().join("dump");
+    let dump = dir.path().join("dump");
     fs::write(&dump, etcdctl.run(&["get", "--prefix", "/"], "").stdout).expect("a file");
-    for place in [cluster.folder(), snapshot.as_ref(), &dump] {
+    for place in [cluster.dir(), snapshot.as_ref(), &dump] {
         assert_eq!((any_file_has(place, VISIBLE), any_file_has(place, HIDDEN)), (true, false), "{}", place.display());
     }
-    let logs = folder.path().join("audit");
+    let logs = dir.path().join("audit");
     assert_eq!((any_file_has(&logs, "\"name\":\"probe\""), any_file_has(&logs, HIDDEN)), (true, false));
 
     // A leader that cannot read an object lets another master try.
     let (leader, unreadable) = (cluster.leader().await, "/registry/core/secrets/default/unreadable");
     etcdctl.ok(&["put", unreadable, "k8s:enc:aesgcm:v1:lost:"]);
     until("another leader", TIMEOUT, || async { (cluster.leader().await != leader).then_some(()).ok_or("the same") }).await;
-    assert!(any_file_has(cluster.folder(), "it needs the key"));
+    assert!(any_file_has(cluster.dir(), "it needs the key"));
     etcdctl.ok(&["del", unreadable]);
 
     cluster.kill_at_once(&cluster.masters());

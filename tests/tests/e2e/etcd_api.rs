@@ -124,7 +124,7 @@ fn statuses(etcdctl: &Etcdctl) -> Vec<(String, Value, Value)> {
     described.collect()
 }
 
-async fn the_cluster(etcdctl: &Etcdctl, folder: &std::path::Path) {
+async fn the_cluster(etcdctl: &Etcdctl, dir: &std::path::Path) {
     let members = json(&etcdctl.ok(&["member", "list", "-w", "json"]));
     let members = members["members"].as_array().cloned().unwrap_or_default();
     let mut names: Vec<&str> = members.iter().filter_map(|member| member["name"].as_str()).collect();
@@ -144,7 +144,7 @@ async fn the_cluster(etcdctl: &Etcdctl, folder: &std::path::Path) {
     assert_eq!(etcdctl.ok(&["alarm", "list"]), "");
     etcdctl.ok(&["alarm", "disarm"]);
     assert_eq!(etcdctl.ok(&["defrag", "--cluster"]).matches("Finished defragmenting").count(), 3);
-    let file = folder.join("etcd.snapshot").display().to_string();
+    let file = dir.join("etcd.snapshot").display().to_string();
     let one = etcdctl.clone().with("ENDPOINTS", &etcdctl.endpoints()[0]);
     assert!(one.ok(&["snapshot", "save", &file]).contains("Snapshot saved"));
     let size = std::fs::metadata(&file).expect("the snapshot exists").len();
@@ -204,7 +204,7 @@ fn permissions(cluster: &Cluster, etcdctl: &Etcdctl) {
     let pki = cluster.layout().pki();
     let issue = ["pki", "etcd-client", "app", "--prefix", "its-", "--authority-dir"];
     harness::output(Command::new(binary()).args(issue).arg(&pki)).unwrap();
-    let ordinary = etcdctl.clone().with_certificate(&TlsPaths::in_folder(&pki.join("app"), "etcd-client"));
+    let ordinary = etcdctl.clone().with_certificate(&TlsPaths::in_dir(&pki.join("app"), "etcd-client"));
     assert_eq!(json(&etcdctl.ok(&["get", key, "--print-value-only"]))["data"]["a"], "b");
     for command in [
         &["get", key][..],
@@ -239,7 +239,7 @@ async fn every_command_of_etcdctl_works() {
     watches(&etcdctl);
     leases(&etcdctl).await;
     locks_and_elections(&etcdctl);
-    the_cluster(&etcdctl, cluster.folder()).await;
+    the_cluster(&etcdctl, cluster.dir()).await;
     members_come_and_go(&etcdctl);
     permissions(&cluster, &etcdctl);
     history(&etcdctl);

@@ -28,7 +28,7 @@ use trireme_etcd::proto::{
     v3lockpb::{LockRequest, UnlockRequest, lock_client::LockClient},
 };
 use trireme_jepsen::access::{Access, Files};
-use trireme_localcluster::harness::TestAuthority;
+use trireme_localcluster::harness::TestCa;
 use trireme_tests::{
     cluster::{Cluster, Pods, binary},
     etcd_client::access,
@@ -57,7 +57,7 @@ struct Probe {
 /// Reads all keys of clients. Those of Kubernetes are outside this range.
 async fn read_all(channel: &Channel) -> Result<Vec<KeyValue>, Status> {
     let own = RangeRequest { key: "a".into(), range_end: "z".into(), ..RangeRequest::default() };
-    KvClient::new(channel.clone()).range(own).await.map(|answer| answer.into_inner().kvs)
+    KvClient::new(channel.clone()).range(own).await.map(|response| response.into_inner().kvs)
 }
 
 impl Probe {
@@ -71,9 +71,9 @@ impl Probe {
         KvClient::new(self.channel.clone())
     }
 
-    /// Checks that `answer` is this error, that the connection still works, and that nothing has changed.
-    async fn refused<T: Debug>(&self, what: &str, answer: Result<T, Status>, code: Code, words: &str) {
-        let status = answer.expect_err(what);
+    /// Checks that `response` is this error, that the connection still works, and that nothing has changed.
+    async fn refused<T: Debug>(&self, what: &str, response: Result<T, Status>, code: Code, words: &str) {
+        let status = response.expect_err(what);
         assert_eq!((status.code(), status.message()), (code, words), "{what}");
         self.assert_unchanged(what).await;
     }
@@ -173,8 +173,8 @@ async fn key_values(access: &Access, old: i64) {
     for (what, revision, words) in
         [("a compaction again", old, COMPACTED), ("a compaction below 0", -1, COMPACTED), ("a compaction ahead", 1 << 40, FUTURE)]
     {
-        let answer = client.compact(CompactionRequest { revision, physical: false }).await;
-        probe.refused(what, answer, Code::OutOfRange, words).await;
+        let response = client.compact(CompactionRequest { revision, physical: false }).await;
+        probe.refused(what, response, Code::OutOfRange, words).await;
     }
 }
 
@@ -251,14 +251,14 @@ async fn leases(access: &Access) {
     let left = client
         .lease_time_to_live(LeaseTimeToLiveRequest { id: UNKNOWN_LEASE, keys: true })
         .await
-        .expect("an answer")
+        .expect("a response")
         .into_inner();
     assert_eq!((left.ttl, left.granted_ttl, left.keys.len()), (-1, 0, 0));
     let kept = futures::stream::iter([LeaseKeepAliveRequest { id: UNKNOWN_LEASE }, LeaseKeepAliveRequest { id: held.id }]);
-    let mut answers = client.lease_keep_alive(kept).await.expect("a stream").into_inner();
+    let mut responses = client.lease_keep_alive(kept).await.expect("a stream").into_inner();
     for (id, ttl) in [(UNKNOWN_LEASE, 0), (held.id, 100)] {
-        let answer = answers.message().await.expect("an answer").expect("an answer");
-        assert_eq!((answer.id, answer.ttl), (id, ttl));
+        let response = responses.message().await.expect("a response").expect("a response");
+        assert_eq!((response.id, response.ttl), (id, ttl));
     }
     client.lease_revoke(LeaseRevokeRequest { id: held.id }).await.expect("it ends");
     probe.assert_unchanged("leases").await;
@@ -278,12 +278,18 @@ async fn watches(access: &Access, old: i64) {
         futures::stream::iter(requests.map(create).into_iter().chain([WatchRequest::default()])),
         futures::stream::pending(),
     );
-    let mut answers = WatchClient::new(probe.channel.clone()).watch(outgoing).await.expect("a stream").into_inner();
+    let mut responses = WatchClient::new(probe.channel.clone()).watch(outgoing).await.expect("a stream").into_inner();
     let mut answered = Vec::new();
     for _ in 0..5 {
-        let answer =
-            tokio::time::timeout(TIMEOUT, answers.message()).await.expect("in time").expect("an answer").expect("an answer");
-        answered.push((answer.watch_id, answer.created, answer.canceled, answer.compact_revision > 0, answer.cancel_reason));
+        let response =
+            tokio::time::timeout(TIMEOUT, responses.message()).await.expect("in time").expect("a response").expect("a response");
+        answered.push((
+            response.watch_id,
+            response.created,
+            response.canceled,
+            response.compact_revision > 0,
+            response.cancel_reason,
+        ));
     }
     let expected = [
         (-1, true, true, false, "mvcc: watcher range is empty"),
@@ -403,19 +409,19 @@ async fn invalid_requests_get_a_clear_error_and_change_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_without_a_valid_certificate_are_refused() {
-    // Another authority with the same name and other keys.
-    let folder = tempfile::tempdir().expect("there is room for a folder");
+    // Another CA with the same name and other keys.
+    let dir = tempfile::tempdir().expect("there is room for a directory");
     let cluster = Cluster::start(Pods::Hollow, 0);
-    let other = TestAuthority::new(binary(), folder.path().to_owned()).issue_master("m1", "c", Ipv4Addr::LOCALHOST.into());
-    let other = TlsPaths::in_folder(&other.expect("the certificates can be issued"), "api");
+    let other = TestCa::new(binary(), dir.path().to_owned()).issue_master("m1", "c", Ipv4Addr::LOCALHOST.into());
+    let other = TlsPaths::in_dir(&other.expect("the certificates can be issued"), "api");
     let masters = cluster.masters().map(|name| cluster.pid(&name));
     let etcdctl = Etcdctl::new(&cluster);
     let probe = Probe::open(&access(&cluster)).await;
 
     let endpoint = etcdctl.endpoints().remove(0);
-    let authority = Path::new(etcdctl.variable("CACERT"));
+    let ca = Path::new(etcdctl.variable("CACERT"));
     for identity in [None, Some((other.certificate.as_path(), other.key.as_path()))] {
-        let refused = try_to_read(&endpoint, Files { authority, identity }).await;
+        let refused = try_to_read(&endpoint, Files { ca, identity }).await;
         refused.expect_err("a client needs a certificate of this cluster");
         probe.assert_unchanged("a client without a good certificate").await;
     }
@@ -431,9 +437,9 @@ async fn clients_without_a_valid_certificate_are_refused() {
             stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout can be set");
             // The server may close the connection early, and may send a TLS alert first.
             let _ = stream.write_all(&greeting);
-            let mut answer = Vec::new();
-            let _ = stream.read_to_end(&mut answer);
-            answer
+            let mut response = Vec::new();
+            let _ = stream.read_to_end(&mut response);
+            response
         });
         assert!(plain.await.expect("it ends").len() < 16, "the server sends at most an alert without TLS");
         probe.assert_unchanged("a client without TLS").await;

@@ -24,8 +24,8 @@ async fn connect(etcdctl: &Etcdctl, endpoints: &[String]) -> Client {
 }
 
 /// The code and message of an error.
-fn refusal<T: std::fmt::Debug>(answer: Result<T, Error>) -> (Code, String) {
-    match answer {
+fn refusal<T: std::fmt::Debug>(response: Result<T, Error>) -> (Code, String) {
+    match response {
         Err(Error::GRpcStatus(status)) => (status.code(), status.message().to_owned()),
         other => panic!("it is not refused: {other:?}"),
     }
@@ -82,14 +82,14 @@ fn kind(response: &TxnOpResponse) -> &'static str {
 async fn lines(stream: &mut WatchStream, count: usize) -> Vec<String> {
     let mut lines = Vec::new();
     while lines.len() < count {
-        let answer = tokio::time::timeout(TIMEOUT, stream.message()).await.expect("events come in time");
-        let answer = answer.expect("the stream continues").expect("the stream continues");
-        lines.extend(answer.events().iter().map(|event| {
+        let response = tokio::time::timeout(TIMEOUT, stream.message()).await.expect("events come in time");
+        let response = response.expect("the stream continues").expect("the stream continues");
+        lines.extend(response.events().iter().map(|event| {
             let text = |found: Option<&etcd_client::KeyValue>| found.map(|found| found.value_str().expect("text").to_owned());
             let key = event.kv().expect("a key").key_str().expect("text");
             let kind = if event.event_type() == EventType::Put { "put" } else { "delete" };
             let (now, before) = (text(event.kv()).unwrap_or_default(), text(event.prev_kv()).unwrap_or_default());
-            format!("{}: {kind} {key} {now:?} after {before:?}", answer.watch_id())
+            format!("{}: {kind} {key} {now:?} after {before:?}", response.watch_id())
         }));
     }
     lines
@@ -100,21 +100,21 @@ async fn watches(client: &mut Client) {
     client.put("w/1", "b", None).await.expect("a put");
     let all = WatchOptions::new().with_prefix().with_prev_key().with_start_revision(first).with_watch_id(1);
     let mut stream = client.watch("w/", Some(all)).await.expect("a watch");
-    assert!(stream.message().await.expect("an answer").expect("an answer").created());
+    assert!(stream.message().await.expect("a response").expect("a response").created());
     assert_eq!(lines(&mut stream, 2).await, [r#"1: put w/1 "a" after """#, r#"1: put w/1 "b" after "a""#]);
     let deletes = WatchOptions::new().with_filters([WatchFilterType::NoPut]).with_watch_id(2);
     stream.watch("w/1", Some(deletes)).await.expect("a second watcher on the stream");
-    assert!(stream.message().await.expect("an answer").expect("an answer").created());
+    assert!(stream.message().await.expect("a response").expect("a response").created());
     client.put("w/1", "c", None).await.expect("a put");
     client.delete("w/1", None).await.expect("a delete");
     let mut events = lines(&mut stream, 3).await;
     events.sort();
     assert_eq!(events, [r#"1: delete w/1 "" after "c""#, r#"1: put w/1 "c" after "b""#, r#"2: delete w/1 "" after """#]);
     stream.request_progress().await.expect("it is sent");
-    let progress = stream.message().await.expect("an answer").expect("an answer");
+    let progress = stream.message().await.expect("a response").expect("a response");
     assert!(progress.events().is_empty() && progress.header().expect("a header").revision() >= first + 3);
     stream.cancel(1).await.expect("it is sent");
-    let canceled = stream.message().await.expect("an answer").expect("an answer");
+    let canceled = stream.message().await.expect("a response").expect("a response");
     assert!(canceled.canceled() && canceled.watch_id() == 1);
 }
 
@@ -124,9 +124,9 @@ async fn leases(client: &mut Client) {
     client.put("leased", "v", Some(PutOptions::new().with_lease(lease.id()))).await.expect("a put");
     let left = client.lease_time_to_live(lease.id(), Some(LeaseTimeToLiveOptions::new().with_keys())).await.expect("its time");
     assert!(left.ttl() > 50 && left.keys() == [b"leased"], "{left:?}");
-    let (mut keeper, mut answers) = client.lease_keep_alive(lease.id()).await.expect("a stream");
+    let (mut keeper, mut responses) = client.lease_keep_alive(lease.id()).await.expect("a stream");
     keeper.keep_alive().await.expect("it is sent");
-    assert_eq!(answers.message().await.expect("an answer").expect("an answer").ttl(), 100);
+    assert_eq!(responses.message().await.expect("a response").expect("a response").ttl(), 100);
     assert!(client.leases().await.expect("the leases").leases().iter().any(|one| one.id() == lease.id()));
     client.lease_revoke(lease.id()).await.expect("it ends");
     assert!(client.get("leased", None).await.expect("a range").kvs().is_empty());
@@ -156,11 +156,11 @@ async fn locks_and_elections(client: &mut Client) {
     let elected = client.campaign("the-election", "me", lease).await.expect("it is elected");
     let key = elected.leader().expect("a leader").clone();
     let mut observed = client.observe("the-election").await.expect("a stream");
-    let leader = observed.message().await.expect("an answer").expect("an answer");
+    let leader = observed.message().await.expect("a response").expect("a response");
     assert_eq!(leader.kv().expect("a key").value(), b"me");
     let proclaim = etcd_client::ProclaimOptions::new().with_leader(key.clone());
     client.proclaim("still me", Some(proclaim)).await.expect("it leads");
-    let leader = observed.message().await.expect("an answer").expect("an answer");
+    let leader = observed.message().await.expect("a response").expect("a response");
     assert_eq!(leader.kv().expect("a key").value(), b"still me");
     assert_eq!(client.leader("the-election").await.expect("one leads").kv().expect("a key").value(), b"still me");
     client.resign(Some(ResignOptions::new().with_leader(key))).await.expect("it led");
@@ -201,8 +201,8 @@ async fn maintenance(client: &mut Client, each: &mut [Client]) {
     assert!(client.alarm(AlarmAction::Get, AlarmType::None, None).await.expect("the alarms").alarms().is_empty());
     let mut snapshot = each[0].snapshot().await.expect("a snapshot");
     let mut bytes = 0;
-    while let Some(piece) = snapshot.message().await.expect("another piece") {
-        bytes += piece.blob().len();
+    while let Some(chunk) = snapshot.message().await.expect("another chunk") {
+        bytes += chunk.blob().len();
     }
     assert!(bytes > 1000 && bytes % 512 == 32, "{bytes}");
 
@@ -236,8 +236,8 @@ async fn history(client: &mut Client) {
     assert_eq!(old, (Code::OutOfRange, "etcdserver: mvcc: required revision has been compacted".into()));
     let options = WatchOptions::new().with_start_revision(revision);
     let mut stream = client.watch("h", Some(options)).await.expect("a watch");
-    assert!(stream.message().await.expect("an answer").expect("an answer").created());
-    let canceled = stream.message().await.expect("an answer").expect("an answer");
+    assert!(stream.message().await.expect("a response").expect("a response").created());
+    let canceled = stream.message().await.expect("a response").expect("a response");
     assert!(canceled.canceled() && canceled.compact_revision() == revision + 1, "{canceled:?}");
     let auth = refusal(client.user_list().await);
     assert_eq!(auth, (Code::FailedPrecondition, "etcdserver: authentication is not enabled".into()));

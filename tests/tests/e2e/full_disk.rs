@@ -1,4 +1,4 @@
-//! Full disks: each master's folder is on its own small file system, which is filled and freed again.
+//! Full disks: each master's directory is on its own small file system, which is filled and freed again.
 
 use std::{
     collections::BTreeMap,
@@ -24,7 +24,7 @@ const DISK_SIZE: &str = "size=256m";
 /// The error that etcd's clients get from a full disk.
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 
-/// The file systems of the masters' folders.
+/// The file systems of the masters' directories.
 struct Disks<'c> {
     cluster: &'c Cluster,
     mounted: Vec<PathBuf>,
@@ -39,31 +39,31 @@ fn run(program: &str, arguments: &[&str]) {
 }
 
 impl<'c> Disks<'c> {
-    /// Stops a cluster, moves the folder of each master to its own file system, and starts the cluster again.
+    /// Stops a cluster, moves the directory of each master to its own file system, and starts the cluster again.
     fn mount_under(cluster: &'c Cluster) -> Self {
         cluster.trireme(&["down"]);
         let mut disks = Self { cluster, mounted: Vec::new(), fillers: Mutex::default() };
         for master in cluster.masters() {
-            let folder = disks.folder(&master);
-            let (target, aside) = (folder.display().to_string(), format!("{}.aside", folder.display()));
-            fs::rename(&folder, &aside).expect("the folder can be moved");
-            fs::create_dir(&folder).expect("the folder can be created");
+            let dir = disks.dir(&master);
+            let (target, aside) = (dir.display().to_string(), format!("{}.aside", dir.display()));
+            fs::rename(&dir, &aside).expect("the directory can be moved");
+            fs::create_dir(&dir).expect("the directory can be created");
             run("mount", &["-t", "tmpfs", "-o", DISK_SIZE, "trireme-test", &target]);
-            disks.mounted.push(folder);
+            disks.mounted.push(dir);
             run("cp", &["-a", &format!("{aside}/."), &target]);
-            fs::remove_dir_all(&aside).expect("the folder can be removed");
+            fs::remove_dir_all(&aside).expect("the directory can be removed");
         }
         cluster.up();
         disks
     }
 
-    fn folder(&self, master: &str) -> PathBuf {
+    fn dir(&self, master: &str) -> PathBuf {
         self.cluster.layout().process(master)
     }
 
     /// Fills a master's disk to the last byte, and keeps it full.
     fn fill(&self, master: &str) {
-        let filler = Filler::start(self.folder(master).join("filler")).expect("the file can be created");
+        let filler = Filler::start(self.dir(master).join("filler")).expect("the file can be created");
         self.fillers.lock().expect("the lock is not poisoned").insert(master.to_owned(), filler);
     }
 
@@ -73,7 +73,7 @@ impl<'c> Disks<'c> {
     }
 
     fn resize(&self, master: &str, size: &str) {
-        run("mount", &["-o", &format!("remount,size={size}"), &self.folder(master).display().to_string()]);
+        run("mount", &["-o", &format!("remount,size={size}"), &self.dir(master).display().to_string()]);
     }
 }
 
@@ -82,8 +82,8 @@ impl Drop for Disks<'_> {
         self.fillers.get_mut().into_iter().for_each(BTreeMap::clear);
         // A file system cannot be unmounted while a process uses it.
         let _ = self.cluster.try_trireme(&["down"]);
-        for folder in &self.mounted {
-            let _ = Command::new("umount").arg("-l").arg(folder).output();
+        for dir in &self.mounted {
+            let _ = Command::new("umount").arg("-l").arg(dir).output();
         }
     }
 }
@@ -121,8 +121,8 @@ fn printed(output: &Output) -> String {
 /// Waits until all members return the same hash of all keys.
 async fn wait_for_equal_hashes(etcdctl: &Etcdctl) {
     until("all members have the same data", TIMEOUT, || async {
-        let answer: Value = serde_json::from_str(&etcdctl.ok(&["get", "kept/0001", "-w", "json"])).expect("JSON");
-        let revision = answer["header"]["revision"].to_string();
+        let response: Value = serde_json::from_str(&etcdctl.ok(&["get", "kept/0001", "-w", "json"])).expect("JSON");
+        let revision = response["header"]["revision"].to_string();
         let output = etcdctl.run(&["endpoint", "hashkv", "--rev", &revision, "-w", "json"], "");
         let hashes: Vec<Value> =
             serde_json::from_slice(&output.stdout).map_err(|error| format!("{error}: {}", printed(&output)))?;

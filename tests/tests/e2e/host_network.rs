@@ -45,11 +45,11 @@ fn the_host_reaches_pods_and_unused_addresses_are_unreachable() {
         until("the host reaches the pod", TIMEOUT, || connect(&address)).await;
 
         // Starting and deleting another cluster, without nodes, changes nothing for this one.
-        let folder = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let port = free_ports().to_string();
         let up = ["up", "--detach", "--masters", "1", "--nodes", "0", "--runtime", "hollow", "--port-base", &port];
         for arguments in [&up[..], &["down", "--purge"]] {
-            let output = Command::new(binary()).args(arguments).arg("--data-dir").arg(folder.path().join("other")).output();
+            let output = Command::new(binary()).args(arguments).arg("--data-dir").arg(dir.path().join("other")).output();
             let output = output.expect("the binary runs");
             assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
         }
@@ -65,6 +65,6 @@ fn the_host_reaches_pods_and_unused_addresses_are_unreachable() {
         ip("link add taken type bridge");
         ip(&format!("addr add {subnet} dev taken"));
         cluster.trireme(&["down", "--purge"]);
-        assert!(!cluster.folder().exists());
+        assert!(!cluster.dir().exists());
     });
 }

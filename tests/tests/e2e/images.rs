@@ -34,7 +34,7 @@ fn a_loaded_image_is_listed_until_it_is_removed() {
 #[ignore = "needs root"]
 fn loading_an_image_again_prints_the_new_name() {
     let cluster = Cluster::start_with(Pods::Real, 1, &["--masters", "1"]);
-    let archive = cluster.folder().join("image.tar");
+    let archive = cluster.dir().join("image.tar");
     image::busybox().write_docker_archive(&archive, BUSYBOX).unwrap();
     for (name, full_name) in
         [("example.test/a:1", "example.test/a:1"), ("example.test/b:1", "example.test/b:1"), ("c", "docker.io/library/c:latest")]

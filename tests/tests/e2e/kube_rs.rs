@@ -23,7 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 fn code(error: &kube::Error) -> u16 {
     match error {
         kube::Error::Api(status) => status.code,
-        other => panic!("not an answer of the API: {other}"),
+        other => panic!("not a response of the API: {other}"),
     }
 }
 

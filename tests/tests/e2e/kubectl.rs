@@ -225,14 +225,14 @@ fn the_installed_kubectl_works_as_with_kubernetes() {
 #[test]
 fn an_old_kubectl_works_as_with_kubernetes() {
     let cluster = Cluster::start(Pods::Hollow, 3);
-    let kubectl = Kubectl::old(cluster.kubeconfig(), cluster.folder());
+    let kubectl = Kubectl::old(cluster.kubeconfig(), cluster.dir());
     all_commands(&cluster, &kubectl);
 }
 
 pub fn a_watch_prints_each_change_immediately(cluster: &Cluster) {
     let kubectl = cluster.kubectl();
-    let output = cluster.folder().join("watched");
-    let file = fs::File::create(&output).expect("the folder can be written");
+    let output = cluster.dir().join("watched");
+    let file = fs::File::create(&output).expect("the directory can be written");
     let mut watching = kubectl.command(&["get", "configmaps", "-w", "-o", "name"]).stdout(file).spawn().expect("kubectl runs");
     kubectl.ok(&["create", "configmap", "watched", "--from-literal=a=b"]);
     let seen = (0..200).any(|_| {

@@ -36,26 +36,26 @@ fn nodes_come_and_go_and_a_bundle_has_their_logs_but_no_secret() {
 
     kubectl.ok(&["create", "secret", "generic", "db", "--from-literal=password=in-a-secret"]);
     kubectl.ok(&["label", "node", "node-2", "leaked=in-a-secret"]);
-    let bundle = cluster.folder().join("bundle.tar.gz");
+    let bundle = cluster.dir().join("bundle.tar.gz");
     cluster.trireme(&["support-bundle", bundle.to_str().unwrap()]);
     let content = printed(Command::new("tar").arg("-xzOf").arg(&bundle));
     assert!(content.contains("master is running") && content.contains(r#""leaked": "[hidden]""#));
     assert!(["in-a-secret", "in-a-command", "PRIVATE KEY", "not collected"].iter().all(|text| !content.contains(text)));
 
-    let file = cluster.folder().join("merged");
+    let file = cluster.dir().join("merged");
     std::fs::write(&file, "\u{feff}kind: Config\r\napiVersion: v1\r\nusers:\r\n- name: admin\r\n  user: {token: mine}\r\n")
         .unwrap();
     printed(cluster.command(&["kubeconfig", "--merge", "--context", "trireme"]).env("KUBECONFIG", &file));
     assert!(std::fs::read_to_string(&file).unwrap().contains("token: mine"));
-    assert_eq!(Kubectl::installed(file, cluster.folder()).ok(&["get", "nodes", "-o", "name"]).trim(), "node/node-2");
+    assert_eq!(Kubectl::installed(file, cluster.dir()).ok(&["get", "nodes", "-o", "name"]).trim(), "node/node-2");
 }
 
 #[test]
 fn the_shell_completes_commands_and_each_has_a_manual_page() {
     let script = r#"source <("$0" completion bash); COMP_WORDS=(trireme node rem); COMP_CWORD=2; _trireme trireme rem node; echo $COMPREPLY"#;
     assert_eq!(printed(Command::new("bash").args(["-c", script]).arg(binary())).trim(), "remove");
-    let folder = tempfile::tempdir().unwrap();
-    printed(Command::new(binary()).arg("manual").arg(folder.path()));
-    assert!(std::fs::read_to_string(folder.path().join("trireme-node-remove.1")).unwrap().contains("disruption budgets"));
-    assert!(folder.path().join("trireme.1").exists() && !folder.path().join("trireme-supervise.1").exists());
+    let dir = tempfile::tempdir().unwrap();
+    printed(Command::new(binary()).arg("manual").arg(dir.path()));
+    assert!(std::fs::read_to_string(dir.path().join("trireme-node-remove.1")).unwrap().contains("disruption budgets"));
+    assert!(dir.path().join("trireme.1").exists() && !dir.path().join("trireme-supervise.1").exists());
 }

@@ -92,11 +92,11 @@ async fn masters_are_added_and_removed_while_clients_write() {
     for leaving in ["master-1", "master-4", "master-2", "master-5"] {
         cluster.trireme(&["member", "remove", leaving]);
         assert!(!members(&cluster).contains_key(leaving));
-        assert!(!cluster.layout().process(leaving).exists(), "{leaving} has left its folder behind");
+        assert!(!cluster.layout().process(leaving).exists(), "{leaving} has left its directory behind");
         writers.wait_for_writes(WRITES, TIMEOUT).await;
     }
     assert_eq!(members(&cluster).into_keys().collect::<Vec<_>>(), ["master-3"]);
-    // The masters refuse a removal that is repeated after a lost answer. The command succeeds all the same.
+    // The masters refuse a removal that is repeated after a lost response. The command succeeds all the same.
     let gone = all_five.find("master-5").unwrap();
     assert!(client.remove_member(gone.id.0).await.is_err());
     remove_member(&client, &all_five, gone.id.0, &gone.name).await.unwrap();
@@ -130,10 +130,10 @@ async fn wait_until_ended(cluster: &Cluster, process: &str) -> String {
     log_of(cluster, process).lines().last().unwrap_or_default().to_owned()
 }
 
-/// Empties the data folder of a master that does not run.
+/// Empties the data directory of a master that does not run.
 fn wipe(cluster: &Cluster, process: &str) {
-    for folder in ["log", "state"] {
-        fs::remove_dir_all(cluster.layout().process(process).join(folder)).expect("the folder exists");
+    for dir in ["log", "state"] {
+        fs::remove_dir_all(cluster.layout().process(process).join(dir)).expect("the directory exists");
     }
 }
 

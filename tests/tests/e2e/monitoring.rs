@@ -52,7 +52,7 @@ fn example(name: &str) -> PathBuf {
 }
 
 fn program(name: &str) -> PathBuf {
-    let path = cache::folder().join("prometheus/usr/bin").join(name);
+    let path = cache::dir().join("prometheus/usr/bin").join(name);
     assert!(path.is_file(), "{} is missing; run `cargo xtask packages test`", path.display());
     path
 }
@@ -89,13 +89,13 @@ async fn alerts_and_the_dashboard_have_their_data_and_see_a_lost_master() {
         |path| json!({ "job_name": path, "metrics_path": path, "scheme": "https", "tls_config": tls, "static_configs": masters }),
     );
     let every = json!({ "scrape_interval": "1s", "evaluation_interval": "1s" });
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let config = json!({ "global": every, "rule_files": [example("alerts.yaml")], "scrape_configs": jobs });
-    std::fs::write(folder.path().join("prometheus.yml"), config.to_string()).unwrap();
+    std::fs::write(dir.path().join("prometheus.yml"), config.to_string()).unwrap();
     let address = &std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
     let mut prometheus = tokio::process::Command::new(program("prometheus"));
     prometheus.args(["--config.file=prometheus.yml", "--storage.tsdb.path=data", "--web.listen-address", address]);
-    let _running = prometheus.current_dir(&folder).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
+    let _running = prometheus.current_dir(&dir).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
 
     let dashboard: Value = serde_json::from_slice(&std::fs::read(example("dashboard.json")).unwrap()).unwrap();
     let panels = dashboard["panels"].as_array().unwrap().iter().filter_map(|panel| panel["targets"][0]["expr"].as_str());

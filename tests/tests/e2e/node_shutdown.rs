@@ -12,13 +12,13 @@ use trireme_tests::cluster::{Cluster, Pods, binary};
 
 /// Starts the agent of node-1 on a machine whose systemd reports this state.
 fn start_agent(cluster: &Cluster, state: &str) -> Child {
-    let systemctl = cluster.folder().join("systemctl");
+    let systemctl = cluster.dir().join("systemctl");
     fs::write(&systemctl, format!("#!/bin/sh\necho {state}\n")).unwrap();
     fs::set_permissions(&systemctl, fs::Permissions::from_mode(0o755)).unwrap();
     let arguments =
         process_arguments(cluster.layout(), &ClusterSpec::load_existing(cluster.layout()).unwrap(), "node-1").unwrap();
     let flags = ["--shutdown-grace-period=20s", "--kube-reserved=memory=100Mi"];
-    Command::new(binary()).args(arguments).args(flags).env("PATH", cluster.folder()).kill_on_drop(true).spawn().unwrap()
+    Command::new(binary()).args(arguments).args(flags).env("PATH", cluster.dir()).kill_on_drop(true).spawn().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

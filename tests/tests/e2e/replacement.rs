@@ -91,10 +91,10 @@ async fn another_scheduler_and_another_dns_server_take_the_place_of_the_built_in
     kubectl.ok(&["wait", "--for=condition=Ready", "--timeout=60s", "pod/asker"]);
     assert_eq!(node_of(&pods.get("asker").await.expect("the pod exists")), "node-2");
     kubectl.ok(&["rollout", "status", "--namespace=kube-system", "deployment/dnsmasq", "--timeout=60s"]);
-    until("the answer of dnsmasq", TIMEOUT, || async {
-        let answer = kubectl.run(&["exec", "asker", "--", "nslookup", NAME], "");
-        let answer = String::from_utf8_lossy(&answer.stdout).into_owned();
-        if answer.contains(ADDRESS) { Ok(()) } else { Err(answer) }
+    until("the response of dnsmasq", TIMEOUT, || async {
+        let response = kubectl.run(&["exec", "asker", "--", "nslookup", NAME], "");
+        let response = String::from_utf8_lossy(&response.stdout).into_owned();
+        if response.contains(ADDRESS) { Ok(()) } else { Err(response) }
     })
     .await;
     scheduling.abort();

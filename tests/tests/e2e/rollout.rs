@@ -70,7 +70,7 @@ async fn a_rolling_update_keeps_every_replica_ready_while_the_leader_is_killed()
         assert_eq!(kubectl.ok(&["logs", &pod.name_any()]), "started one\n");
         let name = format!("ask-{}", pod.name_any());
         ask(&cluster, &name, &pods::node_of(asker), &address);
-        until("the answer of a pod", TIMEOUT, || async {
+        until("the response of a pod", TIMEOUT, || async {
             let said = kubectl.run(&["logs", &name], "").stdout;
             if String::from_utf8_lossy(&said).trim() == pod.name_any() { Ok(()) } else { Err(said) }
         })
@@ -129,7 +129,7 @@ async fn a_rolling_update_keeps_every_replica_ready_while_the_leader_is_killed()
         let (maps, name) = (maps.clone(), format!("after-{count}"));
         async move {
             let written = timeout(Duration::from_millis(500), maps.create(&PostParams::default(), &config_map(&name, "x"))).await;
-            written.map_err(|_| "no answer".to_owned())?.map_err(|error| error.to_string())
+            written.map_err(|_| "no response".to_owned())?.map_err(|error| error.to_string())
         }
     })
     .await;
@@ -149,7 +149,7 @@ async fn a_rolling_update_keeps_every_replica_ready_while_the_leader_is_killed()
     recording.abort();
 }
 
-/// Starts a pod on `node` that requests a page from the web server at `address`, and logs the answer.
+/// Starts a pod on `node` that requests a page from the web server at `address`, and logs the response.
 fn ask(cluster: &Cluster, name: &str, node: &str, address: &str) {
     let pod = serde_json::json!({
         "apiVersion": "v1",

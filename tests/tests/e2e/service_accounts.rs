@@ -33,7 +33,7 @@ curl --silent --max-time 3 --http1.1 --cacert ca.crt -H "Authorization: Bearer $
     -o /dev/null -w '%{http_code} ' \
     "https://{$KUBERNETES_SERVICE_HOST,kubernetes.default.svc}/api/v1/namespaces/$(cat namespace)/pods?limit=[1-10]""#;
 
-async fn wait_for_answers(kubectl: &Kubectl, code: u16) {
+async fn wait_for_responses(kubectl: &Kubectl, code: u16) {
     until(&format!("20 requests in a row get {code}"), TIMEOUT, || async {
         let output = kubectl.run(&["-n", "shop", "exec", "client", "--", "sh", "-c", REQUESTS], "");
         if output.stdout == format!("{code} ").repeat(20).as_bytes() { Ok(()) } else { Err(format!("{output:?}")) }
@@ -58,25 +58,25 @@ async fn a_pod_calls_the_api_with_its_token_also_after_a_master_died() {
     let cluster = Cluster::start(Pods::Real, 1);
     let curl = image::programs_layer(&[("/usr/bin/curl", "usr/bin/curl")]);
     // As in most images, the path of the token leads through a link.
-    let curl = curl.folder("run", 0o755).and_then(|layer| layer.symbolic_link("var/run", "/run")?.finish()).expect("a layer");
+    let curl = curl.dir("run", 0o755).and_then(|layer| layer.symbolic_link("var/run", "/run")?.finish()).expect("a layer");
     image::load_built(&cluster, "example.test/client:1", &image::busybox().layer(curl));
     let kubectl = cluster.kubectl();
     kubectl.ok_with_input(&["apply", "-f", "-"], OBJECTS);
     kubectl.ok(&["-n", "shop", "wait", "--for=condition=Ready", "--timeout=60s", "pod/client"]);
     wait_for_endpoints(&kubectl, 3).await;
-    wait_for_answers(&kubectl, 403).await;
+    wait_for_responses(&kubectl, 403).await;
     kubectl.ok(&["-n", "shop", "create", "rolebinding", "view", "--clusterrole=view", "--serviceaccount=shop:default"]);
-    wait_for_answers(&kubectl, 200).await;
+    wait_for_responses(&kubectl, 200).await;
 
     let leader = cluster.leader().await;
     let token = kubectl.context(&leader).ok(&["-n", "shop", "create", "token", "default", "--duration=10m"]);
     cluster.trireme(&["kill", &leader]);
     wait_for_endpoints(&kubectl, 2).await;
-    wait_for_answers(&kubectl, 200).await;
+    wait_for_responses(&kubectl, 200).await;
     let review = format!("apiVersion: authentication.k8s.io/v1\nkind: TokenReview\nspec:\n  token: {token}");
     let user = kubectl.ok_with_input(&["create", "-f", "-", "-o", "jsonpath={.status.user.username}"], &review);
     assert_eq!(user, "system:serviceaccount:shop:default", "the token of the dead master is still valid");
 
     kubectl.ok(&["-n", "shop", "delete", "serviceaccount", "default"]);
-    wait_for_answers(&kubectl, 401).await;
+    wait_for_responses(&kubectl, 401).await;
 }

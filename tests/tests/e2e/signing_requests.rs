@@ -15,7 +15,7 @@ fn words(line: &str) -> Vec<&str> {
 }
 
 fn openssl(cluster: &Cluster, line: &str) -> String {
-    let output = Command::new("openssl").args(words(line)).current_dir(cluster.folder()).output().expect("openssl is installed");
+    let output = Command::new("openssl").args(words(line)).current_dir(cluster.dir()).output().expect("openssl is installed");
     assert!(output.status.success(), "{line}: {output:?}");
     String::from_utf8_lossy(&output.stdout).trim().to_owned()
 }
@@ -23,7 +23,7 @@ fn openssl(cluster: &Cluster, line: &str) -> String {
 #[tokio::test]
 async fn a_requested_certificate_works_until_it_expires() {
     let cluster = Cluster::start_with(Pods::Hollow, 1, &["--cluster-signing-duration", "8s"]);
-    let (kubectl, folder) = (cluster.kubectl(), cluster.folder().display());
+    let (kubectl, dir) = (cluster.kubectl(), cluster.dir().display());
     let run = |line: &str| kubectl.ok(&words(line));
     openssl(&cluster, "req -new -newkey rsa:2048 -nodes -keyout ann.key -out ann.csr -subj /CN=ann/O=dev/O=readers");
     let spec = json!({
@@ -35,11 +35,11 @@ async fn a_requested_certificate_works_until_it_expires() {
     });
     kubectl.ok_with_input(&words("create -f -"), &request.to_string());
     run("create rolebinding readers --clusterrole view --group readers");
-    run(&format!("config set-credentials ann --client-key {folder}/ann.key --client-certificate {folder}/ann.crt"));
+    run(&format!("config set-credentials ann --client-key {dir}/ann.key --client-certificate {dir}/ann.crt"));
 
     run("certificate approve ann");
     run("wait csr/ann --for jsonpath={.status.certificate}");
-    fs::write(format!("{folder}/ann.crt"), run("get csr ann -o go-template={{.status.certificate|base64decode}}")).unwrap();
+    fs::write(format!("{dir}/ann.crt"), run("get csr ann -o go-template={{.status.certificate|base64decode}}")).unwrap();
 
     run("--user ann get pods");
     let refusal = || kubectl.refused(&words("--user ann get secrets"), "");

@@ -17,7 +17,7 @@ use kube::{Api, api::PostParams};
 use serde_json::Value;
 use trireme_localcluster::{
     command_line::{MasterCommandLine, initial_members},
-    harness::TestAuthority,
+    harness::TestCa,
 };
 use trireme_tests::{
     cluster::{Cluster, Pods, binary, free_ports, lock_network},
@@ -53,8 +53,8 @@ fn text(path: &Path) -> &str {
     path.to_str().expect("the path is text")
 }
 
-fn names(folder: &Path) -> Vec<String> {
-    let entries = fs::read_dir(folder).expect("the folder exists");
+fn names(dir: &Path) -> Vec<String> {
+    let entries = fs::read_dir(dir).expect("the directory exists");
     entries.map(|entry| entry.expect("an entry").file_name().to_string_lossy().into_owned()).collect()
 }
 
@@ -80,7 +80,7 @@ async fn wait_until_ready(cluster: &Cluster) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_cluster_starts_from_a_snapshot() {
     let cluster = Cluster::start(Pods::Hollow, 3);
-    let place = tempfile::tempdir().expect("a folder");
+    let place = tempfile::tempdir().expect("a directory");
     let file = place.path().join("saved");
     cluster.kubectl().ok_with_input(&["apply", "-f", "-"], &web(REPLICAS, "one").to_string());
     wait_until_ready(&cluster).await;
@@ -103,7 +103,7 @@ async fn a_new_cluster_starts_from_a_snapshot() {
     let old_id = status["clusterId"].as_str().expect("an id").to_owned();
     assert!(ok(&["snapshot", "status", text(&file)]).contains(&old_id));
 
-    // Saving also works with endpoints and certificates instead of a cluster's folder.
+    // Saving also works with endpoints and certificates instead of a cluster's directory.
     let other = place.path().join("other");
     let (ca, cert, key) = (etcdctl.variable("CACERT"), etcdctl.variable("CERT"), etcdctl.variable("KEY"));
     let endpoint = etcdctl.endpoints()[1].clone();
@@ -130,8 +130,8 @@ async fn a_new_cluster_starts_from_a_snapshot() {
     assert!(restored.contains(&format!("keys of revision {revision}")), "{restored}");
     // The restored data are valid.
     for master in cluster.masters() {
-        let folder = cluster.layout().process(&master);
-        assert!(ok(&["store", "verify", "--data-dir", text(&folder)]).contains("No damage was found"));
+        let dir = cluster.layout().process(&master);
+        assert!(ok(&["store", "verify", "--data-dir", text(&dir)]).contains("No damage was found"));
     }
     cluster.up();
     wait_until_ready(&cluster).await;
@@ -178,7 +178,7 @@ fn restore<'a>(file: &'a Path, target: &'a Path, more: &[&'a str]) -> Vec<&'a st
 
 #[test]
 fn a_damaged_snapshot_is_refused_and_creates_nothing() {
-    let place = tempfile::tempdir().expect("a folder");
+    let place = tempfile::tempdir().expect("a directory");
     let file = place.path().join("saved");
     {
         let cluster = Cluster::start(Pods::Hollow, 0);
@@ -217,7 +217,7 @@ fn a_damaged_snapshot_is_refused_and_creates_nothing() {
     }
     refused(&["snapshot", "status", text(&place.path().join("nothing"))], "cannot open");
 
-    // Invalid folders and names.
+    // Invalid directories and names.
     let status: Value = serde_json::from_str(&ok(&["snapshot", "status", text(&file), "-o", "json"])).expect("JSON");
     let old_id = status["clusterId"].as_str().expect("an id").to_owned();
     let one = |id: &str| ["--name", "m1", "--cluster-id", id, "--initial-members"].map(str::to_owned).to_vec();
@@ -256,7 +256,7 @@ impl Drop for Masters {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_masters_on_separate_machines_are_restored_one_by_one() {
-    let place = tempfile::tempdir().expect("a folder");
+    let place = tempfile::tempdir().expect("a directory");
     let file = place.path().join("saved");
     {
         let cluster = Cluster::start(Pods::Hollow, 0);
@@ -269,7 +269,7 @@ async fn three_masters_on_separate_machines_are_restored_one_by_one() {
     let address = |offset: u16| SocketAddr::new(loopback, base + offset);
     let names = ["m1", "m2", "m3"];
     let members = initial_members((101..).zip(names).map(|(port, name)| (name, address(port))));
-    let authority = TestAuthority::new(binary(), place.path().join("pki"));
+    let authority = TestCa::new(binary(), place.path().join("pki"));
     let mut masters = Masters(Vec::new());
     for (number, name) in (1..).zip(names) {
         let master = MasterCommandLine {
@@ -289,7 +289,7 @@ async fn three_masters_on_separate_machines_are_restored_one_by_one() {
             node_grace_seconds: None,
             disabled: Vec::new(),
         };
-        // For two of them the folder exists already, like a mounted disk.
+        // For two of them the directory exists already, like a mounted disk.
         if number > 1 {
             fs::create_dir_all(&master.data_dir).expect("it can be created");
         }
@@ -302,7 +302,7 @@ async fn three_masters_on_separate_machines_are_restored_one_by_one() {
     }
     authority.issue_admin(address(1), &place.path().join("kubeconfig")).expect("the certificate can be issued");
     let endpoints = (201..=203).map(|port| address(port).to_string()).collect::<Vec<_>>().join(",");
-    let admin = admin_paths(authority.folder());
+    let admin = admin_paths(authority.dir());
     let (ca, cert, key) = (text(&admin.ca), text(&admin.certificate), text(&admin.key));
     let keys = ["--endpoints", &endpoints, "--cacert", ca, "--cert", cert, "--key", key];
     until("all masters have the same data", TIMEOUT, || async {

@@ -1,5 +1,5 @@
-//! What people do with running pods: exec, cp, logs, attach, port-forward, proxy and debug. With kubectl 1.20, which uses SPDY, and the
-//! installed one, which uses WebSocket.
+//! What people do with running pods: exec, cp, logs, attach, port-forward, proxy and debug. With kubectl 1.20, which uses SPDY,
+//! and the installed one, which uses WebSocket.
 
 use std::{
     fs,
@@ -36,7 +36,7 @@ fn people_can_work_in_running_pods() {
         let cluster = Cluster::start(Pods::Real, 2);
         image::load(&cluster);
         work_in_a_pod(&cluster).await;
-        for kubectl in [&Kubectl::old(cluster.kubeconfig(), cluster.folder()), &cluster.kubectl()] {
+        for kubectl in [&Kubectl::old(cluster.kubeconfig(), cluster.dir()), &cluster.kubectl()] {
             pipe_through_a_pod(kubectl);
         }
     });
@@ -49,8 +49,8 @@ fn people_can_work_in_the_pods_of_containerd() {
     isolated_network::configure("mkdir -p /run/containerd; mount -t tmpfs tmpfs /run/containerd; mount --make-rshared /");
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     runtime.block_on(async {
-        let folder = tempfile::tempdir().expect("a folder");
-        let _containerd = Containerd::start(folder.path(), CONTAINERD_SOCKET.as_ref(), BUSYBOX).await;
+        let dir = tempfile::tempdir().expect("a directory");
+        let _containerd = Containerd::start(dir.path(), CONTAINERD_SOCKET.as_ref(), BUSYBOX).await;
         work_in_a_pod(&Cluster::start_with(Pods::Containerd, 1, &["--masters", "1"])).await;
     });
 }
@@ -61,7 +61,7 @@ async fn work_in_a_pod(cluster: &Cluster) {
     kubectl.ok(&["expose", "deployment/web", "--port=80", "--target-port=8080"]);
     let pods = pods::wait_until_ready(&cluster.client("trireme").await, 1, &[], TIMEOUT).await;
     let pod = pods[0].metadata.name.clone().expect("a pod has a name");
-    for kubectl in [&Kubectl::old(cluster.kubeconfig(), cluster.folder()), &kubectl] {
+    for kubectl in [&Kubectl::old(cluster.kubeconfig(), cluster.dir()), &kubectl] {
         run_commands(kubectl, &pod);
         copy_files(kubectl, &pod, cluster);
         follow_a_log(kubectl, &pod);
@@ -103,16 +103,16 @@ fn in_terminal(kubectl: &Kubectl, arguments: &[&str]) -> String {
 }
 
 fn copy_files(kubectl: &Kubectl, pod: &str, cluster: &Cluster) {
-    let folder = cluster.folder().join("copied");
-    fs::create_dir_all(folder.join("there")).expect("the cluster's folder can be written");
+    let dir = cluster.dir().join("copied");
+    fs::create_dir_all(dir.join("there")).expect("the cluster's directory can be written");
     let content: Vec<u8> = (0..3_000_000_u32).map(|number| (number % 251) as u8).collect();
-    fs::write(folder.join("there/file"), &content).expect("the cluster's folder can be written");
-    let path = |name: &str| folder.join(name).to_string_lossy().into_owned();
+    fs::write(dir.join("there/file"), &content).expect("the cluster's directory can be written");
+    let path = |name: &str| dir.join(name).to_string_lossy().into_owned();
     kubectl.ok(&["cp", &path("there"), &format!("{pod}:/tmp/copy")]);
     kubectl.ok(&["cp", &format!("{pod}:/tmp/copy"), &path("back")]);
-    assert!(fs::read(folder.join("back/file")).expect("it was copied") == content);
+    assert!(fs::read(dir.join("back/file")).expect("it was copied") == content);
     kubectl.ok(&["exec", pod, "--", "rm", "-r", "/tmp/copy"]);
-    fs::remove_dir_all(folder).expect("the cluster's folder can be written");
+    fs::remove_dir_all(dir).expect("the cluster's directory can be written");
 }
 
 fn attach(kubectl: &Kubectl) {
@@ -137,21 +137,21 @@ fn debug(kubectl: &Kubectl, pod: &str) {
     assert!(output.contains("httpd -f -p 8080"), "{output}");
 }
 
-/// Starts a container with `arguments`, types `command` into it, and returns the answer.
+/// Starts a container with `arguments`, types `command` into it, and returns the response.
 ///
-/// containerd passes on input before it has attached the output, and may detach the output before an exiting container's last lines.
-/// So this types when the first output has arrived, and lets the container exit when the answer is complete.
+/// containerd passes on input before it has attached the output, and may detach the output before an exiting container's last
+/// lines. So this types when the first output has arrived, and lets the container exit when the response is complete.
 fn ask_attached_shell(kubectl: &Kubectl, arguments: &[&str], command: &str) -> String {
     let script = "while echo waiting; do sleep 0.1; done & read command; kill $!; eval $command; echo done; read goodbye";
     let mut shell = Running::start(kubectl, &[arguments, &["-i", "--", "sh", "-c", script]].concat());
     shell.lines_before("waiting\n");
     shell.type_line(command);
-    let answer = shell.lines_before("done\n");
+    let response = shell.lines_before("done\n");
     shell.type_line("");
     // kubectl ends because the container exits. `wait` would close its input first, which detaches it.
     shell.lines_before("");
     assert!(shell.process.wait().expect("kubectl runs").success());
-    answer
+    response
 }
 
 /// A command that runs until this is dropped.
@@ -216,20 +216,20 @@ fn listen(kubectl: &Kubectl, arguments: &[&str]) -> (Running, u16) {
     (command, digits.parse().expect("a port"))
 }
 
-/// Sends an HTTP request, and returns the whole answer.
+/// Sends an HTTP request, and returns the whole response.
 async fn get(port: u16, path: &str) -> Result<String, std::io::Error> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
     stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n").as_bytes()).await?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await?;
-    Ok(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await?;
+    Ok(response)
 }
 
 async fn forward_a_port(kubectl: &Kubectl, pod: &str) {
     let (_forwarding, port) = listen(kubectl, &["port-forward", pod, ":8080"]);
-    for answer in futures::future::join_all((0..10).map(|_| get(port, "/"))).await {
-        let answer = answer.expect("an answer");
-        assert!(answer.ends_with(&format!("\r\n\r\n{pod}\n")), "{answer}");
+    for response in futures::future::join_all((0..10).map(|_| get(port, "/"))).await {
+        let response = response.expect("a response");
+        assert!(response.ends_with(&format!("\r\n\r\n{pod}\n")), "{response}");
     }
 }
 
@@ -237,9 +237,9 @@ async fn proxy(kubectl: &Kubectl, pod: &str) {
     let (_proxy, port) = listen(kubectl, &["proxy", "--port=0"]);
     let namespace = "/api/v1/namespaces/default";
     for path in [format!("{namespace}/pods/{pod}:8080/proxy/"), format!("{namespace}/services/web/proxy/index.html")] {
-        until("the answer of the pod", TIMEOUT, || async {
-            let answer = get(port, &path).await.map_err(|error| error.to_string())?;
-            if answer.ends_with(&format!("{pod}\n")) { Ok(()) } else { Err(answer) }
+        until("the response of the pod", TIMEOUT, || async {
+            let response = get(port, &path).await.map_err(|error| error.to_string())?;
+            if response.ends_with(&format!("{pod}\n")) { Ok(()) } else { Err(response) }
         })
         .await;
     }

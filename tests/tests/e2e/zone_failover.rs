@@ -1,5 +1,5 @@
-//! The README's tour and other faults of zones, with default settings, real containers, and clients that never pause. `make bench-zones`
-//! measures how long each step takes.
+//! The README's tour and other faults of zones, with default settings, real containers, and clients that never pause. `make
+//! bench-zones` measures how long each step takes.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -77,8 +77,9 @@ impl Demo {
 
 /// Gives this process and its cluster together the weight that all pods have together, as a service manager would.
 ///
-/// Outside of any group, each thread has that weight, and a master's Raft threads have nine times as much. Then a zone that starts
-/// keeps the web servers from running until their queues of nine connections overflow. Machines with cgroup v2 have such groups.
+/// Outside of any group, each thread has that weight, and a master's Raft threads have nine times as much. Then a zone that
+/// starts keeps the web servers from running until their queues of nine connections overflow. Machines with cgroup v2 have such
+/// groups.
 fn share_processors_with_pods() {
     let hierarchy = Path::new("/sys/fs/cgroup/cpu");
     if hierarchy.join("cpu.shares").exists() {
@@ -88,7 +89,7 @@ fn share_processors_with_pods() {
     }
 }
 
-/// Waits until each caller has had many answers in a row. They count from zero afterwards.
+/// Waits until each caller has had many responses in a row. They count from zero afterwards.
 async fn wait_until_served(callers: &[(&str, Caller)]) {
     for (_, caller) in callers {
         caller.take_calls();

@@ -15,13 +15,13 @@ use trireme_tests::{
 const REPLICAS: usize = 6;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The number of container shims whose command line contains the node's data folder.
+/// The number of container shims whose command line contains the node's data directory.
 fn count_shims(cluster: &Cluster, node: &str) -> usize {
-    let folder = cluster.layout().process(node);
-    let folder = folder.to_string_lossy();
+    let dir = cluster.layout().process(node);
+    let dir = dir.to_string_lossy();
     let processes = fs::read_dir("/proc").expect("there is a /proc").flatten();
     let lines = processes.filter_map(|process| fs::read_to_string(process.path().join("cmdline")).ok());
-    lines.filter(|line| line.split('\0').nth(1) == Some("shim") && line.contains(&*folder)).count()
+    lines.filter(|line| line.split('\0').nth(1) == Some("shim") && line.contains(&*dir)).count()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

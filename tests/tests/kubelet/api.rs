@@ -75,7 +75,7 @@ impl Api {
         self.by_namespace.lock().unwrap().get(namespace).cloned().unwrap_or_default()
     }
 
-    /// Returns the body of the answer, or the message of an error.
+    /// Returns the body of the response, or the message of an error.
     pub async fn send(&self, method: Method, path: &str, media_type: &str, body: &Value) -> Result<String, String> {
         let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
         let attempt = || {

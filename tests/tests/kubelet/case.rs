@@ -13,8 +13,8 @@ use crate::{image::Image, node::NodeKind};
 
 /// The name of every case's pod. Each case has a namespace of its own.
 pub const POD: &str = "app";
-/// The folders of the cases on the node are in here.
-pub const NODE_FOLDERS: &str = "/srv";
+/// The directories of the cases on the node are in here.
+pub const NODE_DIRS: &str = "/srv";
 
 /// What all cases share.
 #[derive(Debug, Deserialize)]
@@ -45,7 +45,7 @@ pub struct Case {
     pub container: Option<Value>,
     pub pod: Option<Value>,
     pub metadata: Option<Value>,
-    pub steps: Vec<Step>,
+    pub steps: Vec<CaseStep>,
     pub show: Option<Vec<String>>,
     pub ignore: Vec<String>,
     pub mentions: Option<Vec<String>>,
@@ -55,7 +55,7 @@ pub struct Case {
 
 #[derive(Debug, Deserialize)]
 #[serde(untagged, deny_unknown_fields)]
-pub enum Step {
+pub enum CaseStep {
     Until { until: String },
     UntilLog { logged: String },
     Sleep { sleep: u64 },
@@ -84,16 +84,17 @@ pub struct Difference {
     pub cri: Option<Vec<String>>,
 }
 
-/// An answer that cannot be recorded, because the installed kubelet or containerd lacks the feature.
+/// A response that cannot be recorded, because the installed kubelet or containerd lacks the feature.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Upstream {
     pub source: String,
-    pub answer: Vec<String>,
+    #[serde(rename = "answer")]
+    pub response: Vec<String>,
 }
 
-/// The folder of this harness. Its files are read at run time, so a changed case needs no compiler.
-pub fn folder() -> PathBuf {
+/// The directory of this harness. Its files are read at run time, so a changed case needs no compiler.
+pub fn dir() -> PathBuf {
     std::path::absolute("tests/kubelet").unwrap()
 }
 
@@ -104,7 +105,7 @@ pub fn read_yaml<T: DeserializeOwned>(path: &Path) -> T {
 
 /// All cases, by subject and name.
 pub fn load() -> Vec<Case> {
-    let mut files: Vec<PathBuf> = fs::read_dir(folder().join("cases")).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let mut files: Vec<PathBuf> = fs::read_dir(dir().join("cases")).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
     let mut cases: Vec<Case> = Vec::new();
     for file in files {
@@ -118,8 +119,8 @@ pub fn load() -> Vec<Case> {
 }
 
 impl Case {
-    pub fn node_folder(&self) -> String {
-        format!("{NODE_FOLDERS}/{}", self.name)
+    pub fn node_dir(&self) -> String {
+        format!("{NODE_DIRS}/{}", self.name)
     }
 
     /// The name of the image of the container `main` in the registries.
@@ -151,7 +152,7 @@ impl Case {
         json!({ "apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec })
     }
 
-    /// Turns `run` into a command, and adds the image and the shared folder. `spec` may be a patch.
+    /// Turns `run` into a command, and adds the image and the shared directory. `spec` may be a patch.
     pub fn complete_containers(&self, spec: &mut Value) {
         for list in ["initContainers", "containers", "ephemeralContainers"] {
             for container in spec.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
@@ -169,8 +170,8 @@ impl Case {
 
     /// The lines that `node` must answer, given those that were recorded from the kubelet.
     pub fn expected(&self, node: NodeKind, recorded: Option<&Vec<String>>) -> Result<Vec<String>, String> {
-        let answer = self.upstream.as_ref().map(|upstream| &upstream.answer).or(recorded);
-        let mut lines = answer.ok_or("no answer is recorded")?.clone();
+        let response = self.upstream.as_ref().map(|upstream| &upstream.response).or(recorded);
+        let mut lines = response.ok_or("no response is recorded")?.clone();
         let Some(difference) = &self.differs else { return Ok(lines) };
         if node == NodeKind::Kubelet || difference.only.is_some_and(|only| only != node) {
             return Ok(lines);

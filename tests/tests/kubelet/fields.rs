@@ -6,9 +6,9 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::{
-    answers,
-    case::{self, Case, Step},
+    case::{self, Case, CaseStep},
     node::NodeKind,
+    responses,
 };
 
 const TYPES: &str = include_str!("../../../api/schema/data/types.txt");
@@ -72,7 +72,7 @@ fn used_by(structs: &BTreeMap<&str, Vec<Field>>, case: &Case) -> BTreeSet<String
     let mut used = BTreeSet::new();
     collect_used(structs, ROOT, &case.manifest()["spec"], &mut used);
     for step in &case.steps {
-        if let Step::Patch { patch, .. } = step {
+        if let CaseStep::Patch { patch, .. } = step {
             collect_used(structs, ROOT, &patch["spec"], &mut used);
         }
     }
@@ -82,7 +82,7 @@ fn used_by(structs: &BTreeMap<&str, Vec<Field>>, case: &Case) -> BTreeSet<String
 #[test]
 fn every_field_of_a_pod_has_a_case_or_is_not_for_the_node() {
     let structs = structs();
-    let exceptions: Exceptions = case::read_yaml(&case::folder().join("fields.yaml"));
+    let exceptions: Exceptions = case::read_yaml(&case::dir().join("fields.yaml"));
     let mut listed: BTreeSet<&String> = exceptions.refused.keys().chain(exceptions.elsewhere.keys()).collect();
     let used: BTreeSet<String> = case::load().iter().flat_map(|case| used_by(&structs, case)).collect();
     let mut without_case = Vec::new();
@@ -107,14 +107,14 @@ fn every_field_of_a_pod_has_a_case_or_is_not_for_the_node() {
 #[test]
 fn a_refused_field_is_named_by_a_warning() {
     let structs = structs();
-    let exceptions: Exceptions = case::read_yaml(&case::folder().join("fields.yaml"));
+    let exceptions: Exceptions = case::read_yaml(&case::dir().join("fields.yaml"));
     let cases = case::load();
-    let answers = answers::load();
+    let responses = responses::load();
     for (key, name) in &exceptions.refused {
         let case = cases.iter().find(|case| &case.name == name).unwrap_or_else(|| panic!("there is no case {name}"));
         assert!(used_by(&structs, case).contains(key), "{name} does not set {key}");
         let field = key.rsplit('.').next().unwrap();
-        let lines = case.expected(NodeKind::Embedded, answers.get(name)).unwrap();
+        let lines = case.expected(NodeKind::Embedded, responses.get(name)).unwrap();
         assert!(
             lines.iter().any(|line| line.starts_with("Warning") && line.contains(field)),
             "no warning of {name} names {field}"

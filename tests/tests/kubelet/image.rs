@@ -21,7 +21,7 @@ pub struct Image {
     pub platforms: Vec<Value>,
 }
 
-/// An entry of a layer. A path that ends with `/` is a folder.
+/// An entry of a layer. A path that ends with `/` is a directory.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Entry {

@@ -1,6 +1,5 @@
 //! Runs the same pods on a kubelet and on our agent, and compares what they show. `README.md` describes the cases.
 
-mod answers;
 mod api;
 mod case;
 mod describe;
@@ -9,6 +8,7 @@ mod grpc_health;
 mod image;
 mod node;
 mod registry;
+mod responses;
 mod steps;
 mod table;
 

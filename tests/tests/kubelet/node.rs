@@ -36,37 +36,37 @@ pub enum NodeKind {
 pub struct Node {
     /// Unique on this machine, so that its cgroups can be found.
     pub name: String,
-    pub folder: PathBuf,
+    pub dir: PathBuf,
     /// What the node has in place of `/var/lib/kubelet`.
     pub kubelet_dir: PathBuf,
     process: Child,
 }
 
-/// Moves this thread to the node's network, and gives it the folder that the cases share with the node.
+/// Moves this thread to the node's network, and gives it the directory that the cases share with the node.
 pub fn enter_machine() {
     isolated_network::enter();
-    isolated_network::configure(&format!("mount -t tmpfs -o mode=755 cases {0}; mount --make-shared {0}", case::NODE_FOLDERS));
+    isolated_network::configure(&format!("mount -t tmpfs -o mode=755 cases {0}; mount --make-shared {0}", case::NODE_DIRS));
 }
 
 impl Node {
-    /// Runs `node/start.sh` in `folder`, which has the registry's files.
-    pub fn start(kind: NodeKind, cluster: &Cluster, folder: &Path) -> Self {
-        let peer = cache::folder().join("kubelet/bin");
+    /// Runs `node/start.sh` in `dir`, which has the registry's files.
+    pub fn start(kind: NodeKind, cluster: &Cluster, dir: &Path) -> Self {
+        let peer = cache::dir().join("kubelet/bin");
         assert!(kind == NodeKind::Embedded || peer.is_dir(), "{} is missing; run `cargo xtask kubelet`", peer.display());
         let name = format!("parity-{}", std::process::id());
-        let log = File::create(folder.join("node.log")).unwrap();
+        let log = File::create(dir.join("node.log")).unwrap();
         let mut command = Command::new("setpriv");
         command.args(["--pdeathsig", "KILL", "unshare", "--pid", "--uts", "--ipc", "--mount-proc", "--propagation", "unchanged"]);
-        command.args(["--kill-child", "bash"]).arg(case::folder().join("node/start.sh"));
-        command.arg(format!("{kind:?}").to_lowercase()).current_dir(folder);
+        command.args(["--kill-child", "bash"]).arg(case::dir().join("node/start.sh"));
+        command.arg(format!("{kind:?}").to_lowercase()).current_dir(dir);
         for (variable, _) in std::env::vars().filter(|(variable, _)| variable.starts_with("TRIREME_")) {
             command.env_remove(variable);
         }
         command.env("NODE", &name).env("ADDRESS", ADDRESS).env("MASTER", format!("127.0.0.1:{}", cluster.port_base() + 1));
         command.env("AUTHORITY", cluster.layout().pki()).env("BINARY", cluster::binary()).env("PEER", peer);
         let process = command.stdout(log.try_clone().unwrap()).stderr(log).spawn().expect("this test needs util-linux");
-        let kubelet_dir = folder.join(if kind == NodeKind::Kubelet { "data" } else { "data/agent/pods" });
-        Self { name, folder: folder.to_owned(), kubelet_dir, process }
+        let kubelet_dir = dir.join(if kind == NodeKind::Kubelet { "data" } else { "data/agent/pods" });
+        Self { name, dir: dir.to_owned(), kubelet_dir, process }
     }
 
     /// A process that has the node's mounts, and whose children are the node's processes.
@@ -94,7 +94,7 @@ impl Drop for Node {
             }
         }
         if std::thread::panicking() {
-            let log = fs::read_to_string(self.folder.join("node.log")).unwrap_or_default();
+            let log = fs::read_to_string(self.dir.join("node.log")).unwrap_or_default();
             let lines: Vec<&str> = log.lines().filter(|line| !line.starts_with('I') && !line.contains("INFO")).collect();
             eprintln!("The node's last warnings:\n{}", lines[lines.len().saturating_sub(LOG_LINES)..].join("\n"));
         }

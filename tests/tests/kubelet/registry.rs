@@ -28,8 +28,8 @@ pub struct Storage {
 
 impl Storage {
     /// Starts with the images `base` and `pause`.
-    pub fn create(folder: &Path, base: &Image) -> Self {
-        let root = folder.join("registry/docker/registry/v2");
+    pub fn create(dir: &Path, base: &Image) -> Self {
+        let root = dir.join("registry/docker/registry/v2");
         let mut storage = Self { root, base_config: base.config.clone(), base_layers: Vec::new() };
         storage.base_layers = base.archives().iter().map(|archive| storage.blob(LAYER, archive)).collect();
         storage.add("base", &Image::default());

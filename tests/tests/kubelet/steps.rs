@@ -1,4 +1,4 @@
-//! Runs one case: creates its pod, takes its steps, and collects the lines of its answer.
+//! Runs one case: creates its pod, takes its steps, and collects the lines of its response.
 
 use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf, process::Stdio, time::Duration};
 
@@ -13,7 +13,7 @@ use trireme_tests::cache;
 
 use crate::{
     api::{self, Api, Seen},
-    case::{self, Case, POD, Step},
+    case::{self, Case, CaseStep, POD},
     describe::Description,
     node::{self, Node},
     registry::{self, Storage},
@@ -25,7 +25,7 @@ const REQUEST_INTERVAL: Duration = Duration::from_millis(500);
 /// How long events and logs may lag behind the status, as a part of the timeout.
 const LAG_DIVISOR: u32 = 4;
 const SHOWN_BY_DEFAULT: [&str; 3] = ["status", "warnings", "logs"];
-/// Longer lines of an answer are cut in the middle.
+/// Longer lines of a response are cut in the middle.
 const MAX_LINE_CHARACTERS: usize = 400;
 const SHELL_FUNCTIONS: &str = r#"kubectl() { command kubectl --namespace "$CASE" "$@"; }
 inside_node() { nsenter --target "$NODE_PROCESS" --mount --pid="/proc/$NODE_PROCESS/ns/pid_for_children" "$@"; }"#;
@@ -49,7 +49,7 @@ struct Run<'a> {
     lines: Vec<String>,
 }
 
-/// Returns the answer, and whether all steps were taken. With `expected`, it waits for late events only until they match.
+/// Returns the response, and whether all steps were taken. With `expected`, it waits for late events only until they match.
 pub async fn run(context: &Context<'_>, case: &Case, expected: Option<&[String]>) -> (Vec<String>, bool) {
     let digest = case.image.as_ref().map(|image| context.storage.add(&case.name, image));
     let words = vec![
@@ -57,21 +57,21 @@ pub async fn run(context: &Context<'_>, case: &Case, expected: Option<&[String]>
         ("BASE", format!("{}/base:1", registry::OPEN)),
         ("PRIVATE", format!("{}/{}:1", registry::PRIVATE, case.repository())),
         ("DIGEST", digest.unwrap_or_default()),
-        ("FOLDER", case.node_folder()),
+        ("FOLDER", case.node_dir()),
         ("NODE", context.node.name.clone()),
         ("CASE", case.name.clone()),
     ];
     let mut run = Run { context, case, words, lines: Vec::new() };
-    fs::create_dir(case.node_folder()).unwrap();
-    fs::set_permissions(case.node_folder(), fs::Permissions::from_mode(0o777)).unwrap();
+    fs::create_dir(case.node_dir()).unwrap();
+    fs::set_permissions(case.node_dir(), fs::Permissions::from_mode(0o777)).unwrap();
     let outcome = run.create_and_take_steps().await;
     if let Err(error) = &outcome {
         run.lines.push(run.mask(&format!("stopped: {error}")));
     }
-    let answer = run.conclude(expected).await;
+    let response = run.conclude(expected).await;
     // It may be gone already.
     let _ = context.api.send(Method::DELETE, &run.pod_path(), "json", &json!({ "gracePeriodSeconds": 0 })).await;
-    (answer, outcome.is_ok())
+    (response, outcome.is_ok())
 }
 
 impl Run<'_> {
@@ -100,24 +100,24 @@ impl Run<'_> {
         Ok(())
     }
 
-    async fn take(&self, step: &Step) -> Result<Vec<String>, String> {
+    async fn take(&self, step: &CaseStep) -> Result<Vec<String>, String> {
         let api = &self.context.api;
         match step {
-            Step::Show { show } => return Ok(self.show(show).await),
-            Step::Logs { logs } => return Ok(self.log(&format!("logs?{logs}"), logs).await),
-            Step::Exec { exec } => {
+            CaseStep::Show { show } => return Ok(self.show(show).await),
+            CaseStep::Logs { logs } => return Ok(self.log(&format!("logs?{logs}"), logs).await),
+            CaseStep::Exec { exec } => {
                 return Ok(self.script("exec", &format!("kubectl exec {POD} -c main -- sh -c \"$1\""), exec).await);
             }
-            Step::Node { node } => return Ok(self.script("node", node, "").await),
-            Step::Until { until } => self.until(until).await?,
-            Step::UntilLog { logged } => {
+            CaseStep::Node { node } => return Ok(self.script("node", node, "").await),
+            CaseStep::Until { until } => self.until(until).await?,
+            CaseStep::UntilLog { logged } => {
                 let path = format!("{}/log?container=main", self.pod_path());
                 while !api.get(&path).await.is_ok_and(|log| log.contains(logged)) {
                     sleep(REQUEST_INTERVAL).await;
                 }
             }
-            Step::Sleep { sleep: seconds } => sleep(Duration::from_secs(*seconds)).await,
-            Step::Patch { patch, part } => {
+            CaseStep::Sleep { sleep: seconds } => sleep(Duration::from_secs(*seconds)).await,
+            CaseStep::Patch { patch, part } => {
                 let mut patch = patch.clone();
                 if let Some(spec) = patch.get_mut("spec") {
                     self.case.complete_containers(spec);
@@ -125,11 +125,11 @@ impl Run<'_> {
                 let path = part.as_ref().map_or_else(|| self.pod_path(), |part| format!("{}/{part}", self.pod_path()));
                 api.send(Method::PATCH, &path, "strategic-merge-patch+json", &self.fill(&patch)).await?;
             }
-            Step::Apply { apply } => self.apply(apply).await?,
-            Step::Remove { remove } => {
+            CaseStep::Apply { apply } => self.apply(apply).await?,
+            CaseStep::Remove { remove } => {
                 drop(api.send(Method::DELETE, &api::path_of(&self.case.name, remove), "json", &json!({})).await?)
             }
-            Step::Delete { delete } => drop(api.send(Method::DELETE, &self.pod_path(), "json", delete).await?),
+            CaseStep::Delete { delete } => drop(api.send(Method::DELETE, &self.pod_path(), "json", delete).await?),
         }
         Ok(Vec::new())
     }
@@ -152,7 +152,7 @@ impl Run<'_> {
         Err(format!("waited for `{text}`"))
     }
 
-    /// The answer, with what the case shows at its end.
+    /// The response, with what the case shows at its end.
     async fn conclude(&self, expected: Option<&[String]>) -> Vec<String> {
         let shown = self.case.show.clone().unwrap_or_else(|| SHOWN_BY_DEFAULT.map(str::to_owned).to_vec());
         let lag = self.context.timeout / LAG_DIVISOR;
@@ -161,9 +161,9 @@ impl Run<'_> {
             sleep(lag / 3).await;
         }
         loop {
-            let answer = [self.lines.clone(), self.show(&shown).await].concat();
-            if expected.is_none_or(|expected| expected == answer) || Instant::now() >= deadline {
-                return answer;
+            let response = [self.lines.clone(), self.show(&shown).await].concat();
+            if expected.is_none_or(|expected| expected == response) || Instant::now() >= deadline {
+                return response;
             }
             sleep(REQUEST_INTERVAL).await;
         }
@@ -219,13 +219,13 @@ impl Run<'_> {
     fn command(&self, script: &str) -> Command {
         let mut command = Command::new("bash");
         let script = format!("{SHELL_FUNCTIONS}\n{script}");
-        command.args(["-c", &script, "script"]).current_dir(self.case.node_folder()).envs(self.words.iter().cloned());
-        command.env("KUBECONFIG", &self.context.kubeconfig).env("HOME", &self.context.node.folder);
-        command.env("SECCOMP", self.context.node.folder.join("data/seccomp")).env("ADDRESS", node::ADDRESS);
+        command.args(["-c", &script, "script"]).current_dir(self.case.node_dir()).envs(self.words.iter().cloned());
+        command.env("KUBECONFIG", &self.context.kubeconfig).env("HOME", &self.context.node.dir);
+        command.env("SECCOMP", self.context.node.dir.join("data/seccomp")).env("ADDRESS", node::ADDRESS);
         command
             .env("KUBELET_DIR", &self.context.node.kubelet_dir)
             .env("NODE_PROCESS", self.context.node.process_id().to_string());
-        command.env("TOOLS", case::folder().join("tools")).env("PYTHON", cache::folder().join("python/bin/python"));
+        command.env("TOOLS", case::dir().join("tools")).env("PYTHON", cache::dir().join("python/bin/python"));
         command.env("POD_IP", self.seen().pod["status"]["podIP"].as_str().unwrap_or_default());
         command.stdin(Stdio::null()).kill_on_drop(true);
         command

@@ -1,4 +1,4 @@
-//! Runs a selection of the cases on one node, and compares or records their answers.
+//! Runs a selection of the cases on one node, and compares or records their responses.
 
 use std::{collections::BTreeSet, env, fs, process::Command, time::Duration};
 
@@ -12,12 +12,12 @@ use trireme_tests::{
 };
 
 use crate::{
-    answers,
     api::Api,
     case::{self, Base, Case},
     grpc_health,
     node::{self, Node, NodeKind},
     registry::Storage,
+    responses,
     steps::{self, Context},
 };
 
@@ -36,18 +36,18 @@ pub enum Selection {
 }
 
 pub async fn run(kind: NodeKind, selection: Selection) {
-    let base: Base = case::read_yaml(&case::folder().join("base.yaml"));
+    let base: Base = case::read_yaml(&case::dir().join("base.yaml"));
     let all = case::load();
-    let mut recorded = answers::load();
+    let mut recorded = responses::load();
     let is_recording = kind == NodeKind::Kubelet && env::var_os("TRIREME_RECORD").is_some();
 
     node::enter_machine();
     let cases = select(&all, &base, kind, selection);
     let cluster = Cluster::start_with(Pods::Hollow, 0, &["--masters", "1"]);
-    let folder = cluster.folder().join("parity");
-    fs::create_dir(&folder).unwrap();
-    let storage = Storage::create(&folder, &base.image);
-    let node = Node::start(kind, &cluster, &folder);
+    let dir = cluster.dir().join("parity");
+    fs::create_dir(&dir).unwrap();
+    let storage = Storage::create(&dir, &base.image);
+    let node = Node::start(kind, &cluster, &dir);
     let context = Context {
         api: Api::watch(cluster.client("master-1").await),
         node: &node,
@@ -61,24 +61,25 @@ pub async fn run(kind: NodeKind, selection: Selection) {
 
     let runs = cases.iter().map(|case| {
         let expected = if is_recording { None } else { Some(case.expected(kind, recorded.get(&case.name))) };
-        answer_or_failure(&context, case, expected)
+        response_or_failure(&context, case, expected)
     });
     let at_once = if kind == NodeKind::Embedded { CASES_AT_ONCE } else { CASES_AT_ONCE_WITH_CONTAINERD };
     let at_once = usize::try_from(setting("TRIREME_CASES_AT_ONCE", at_once)).unwrap();
     let results: Vec<(&Case, Option<Vec<String>>)> = stream::iter(runs).buffer_unordered(at_once).collect().await;
 
-    let failed: Vec<&str> = results.iter().filter(|(_, answer)| answer.is_none()).map(|(case, _)| case.name.as_str()).collect();
+    let failed: Vec<&str> =
+        results.iter().filter(|(_, response)| response.is_none()).map(|(case, _)| case.name.as_str()).collect();
     if is_recording {
-        recorded = answers::load();
-        recorded.extend(results.iter().filter_map(|(case, answer)| Some((case.name.clone(), answer.clone()?))));
-        answers::save(&all, &recorded);
+        recorded = responses::load();
+        recorded.extend(results.iter().filter_map(|(case, response)| Some((case.name.clone(), response.clone()?))));
+        responses::save(&all, &recorded);
     }
     eprintln!("{} of {} cases passed on {kind:?}.", cases.len() - failed.len(), cases.len());
     assert!(failed.is_empty(), "these cases failed: {}", failed.join(","));
 }
 
-/// Runs a case. Returns its answer, or prints why it failed.
-async fn answer_or_failure<'a>(
+/// Runs a case. Returns its response, or prints why it failed.
+async fn response_or_failure<'a>(
     context: &Context<'_>,
     case: &'a Case,
     expected: Option<Result<Vec<String>, String>>,
@@ -92,7 +93,7 @@ async fn answer_or_failure<'a>(
         }
         return (case, Some(found));
     }
-    eprint!("FAILED {}/{}\n{}", case.subject, case.name, answers::difference(&expected.unwrap_or_default(), &found));
+    eprint!("FAILED {}/{}\n{}", case.subject, case.name, responses::difference(&expected.unwrap_or_default(), &found));
     (case, None)
 }
 
@@ -108,7 +109,7 @@ fn select<'a>(all: &'a [Case], base: &Base, kind: NodeKind, selection: Selection
             assert!(base.needs.contains_key(need), "{}: base.yaml has no need `{need}`", case.name);
             eprintln!("Left out {}: it needs {need}.", case.name);
         } else if case.upstream.is_some() && kind == NodeKind::Kubelet {
-            eprintln!("Left out {}: its answer comes from upstream's source.", case.name);
+            eprintln!("Left out {}: its response comes from upstream's source.", case.name);
         } else if case.slow && selection == Selection::Quick {
             eprintln!("Left out {}: it is slow.", case.name);
         } else {

@@ -20,17 +20,17 @@ pub const TIMEOUT: Duration = Duration::from_secs(120);
 const ADDRESS: &str = "192.0.2.2";
 pub const OUTSIDE_NAME: &str = "outside.test";
 
-/// Has a stub resolver without a file that names the servers behind it, and two registries with the same content: Docker Hub, with
-/// a self-signed certificate, and `localhost:5000`.
+/// Has a stub resolver without a file that names the servers behind it, and two registries with the same content: Docker Hub,
+/// with a self-signed certificate, and `localhost:5000`.
 pub struct Machine {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     daemons: Vec<Child>,
 }
 
 impl Machine {
     pub async fn enter() -> Machine {
         isolated_network::enter();
-        let mut machine = Machine { folder: tempfile::tempdir().expect("a folder"), daemons: Vec::new() };
+        let mut machine = Machine { dir: tempfile::tempdir().expect("a directory"), daemons: Vec::new() };
         machine.run(
             "echo nameserver 127.0.0.53 > resolv.conf
             mount --bind resolv.conf /etc/resolv.conf
@@ -50,7 +50,7 @@ impl Machine {
         for (name, http) in [("hub", hub), ("local", json!({ "addr": "127.0.0.1:5000" }))] {
             let storage = json!({ "filesystem": { "rootdirectory": machine.path("registry") } });
             let config = json!({ "version": "0.1", "http": http, "storage": storage });
-            fs::write(machine.path(name), config.to_string()).expect("the folder is writable");
+            fs::write(machine.path(name), config.to_string()).expect("the directory is writable");
             machine.start(&format!("docker-registry serve {name}"));
             let address = http["addr"].as_str().expect("an address");
             until("the registry listens", TIMEOUT, || async { TcpStream::connect(address) }).await;
@@ -59,26 +59,27 @@ impl Machine {
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
-    /// Runs a script in the machine's folder.
+    /// Runs a script in the machine's directory.
     pub fn run(&self, script: &str) {
-        configure(&format!("cd {}\n{script}", self.folder.path().display()));
+        configure(&format!("cd {}\n{script}", self.dir.path().display()));
     }
 
     /// Starts a program that runs until the end of the test.
     pub fn start(&mut self, command: &str) {
-        let log = File::options().create(true).append(true).open(self.path("daemons.log")).expect("the folder is writable");
+        let log = File::options().create(true).append(true).open(self.path("daemons.log")).expect("the directory is writable");
         let mut shell = Command::new("sh");
-        shell.args(["-c", &format!("exec {command}")]).current_dir(self.folder.path());
+        shell.args(["-c", &format!("exec {command}")]).current_dir(self.dir.path());
         self.daemons.push(shell.stdout(log.try_clone().expect("a descriptor")).stderr(log).spawn().expect("sh runs"));
     }
 
-    /// Builds an image with buildah, from the one layer of a `docker save` archive and the further lines of a Containerfile, and pushes it.
+    /// Builds an image with buildah, from the one layer of a `docker save` archive and the further lines of a Containerfile, and
+    /// pushes it.
     pub fn publish(&self, name: &str, base: &Path, lines: &str) {
         let containerfile = format!("FROM scratch\nADD root.tar /\nENV PATH=/usr/local/bin:/usr/sbin:/usr/bin:/bin\n{lines}\n");
-        fs::write(self.path("Containerfile"), containerfile).expect("the folder is writable");
+        fs::write(self.path("Containerfile"), containerfile).expect("the directory is writable");
         let buildah = "buildah --root $PWD/buildah --runroot $PWD/buildah-run --storage-driver overlay \
                        --storage-opt overlay.skip_mount_home=true";
         self.run(&format!(
@@ -93,7 +94,7 @@ impl Machine {
     /// Publishes busybox as `library/busybox:1`. Its containers are not root, and sleep.
     pub fn publish_busybox(&self) {
         let archive = self.path("busybox.tar");
-        trireme_tests::image::busybox().write_docker_archive(&archive, "busybox:1").expect("the folder is writable");
+        trireme_tests::image::busybox().write_docker_archive(&archive, "busybox:1").expect("the directory is writable");
         self.publish("library/busybox:1", &archive, "USER worker\nSTOPSIGNAL SIGKILL\nCMD [\"sleep\", \"3600\"]");
     }
 }
@@ -129,7 +130,7 @@ pub async fn until_succeeds(cluster: &Cluster, pod: &str, script: &str) -> Strin
     .await
 }
 
-/// Checks from a pod that the cluster's DNS, the machine's resolver and the API answer.
+/// Checks from a pod that the cluster's DNS, the machine's resolver and the API response.
 pub async fn assert_connected(cluster: &Cluster, pod: &str) {
     until_succeeds(cluster, pod, &format!("nslookup -type=a {OUTSIDE_NAME}. | grep {ADDRESS}")).await;
     until_succeeds(cluster, pod, "nc -w 2 kubernetes.default.svc.cluster.local 443 -e true").await;

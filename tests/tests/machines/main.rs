@@ -1,5 +1,5 @@
-//! Trireme on the machines that people have: `trireme up` with a stub resolver, a firewall, a strict umask and few open files, and
-//! clusters of several machines (`real`).
+//! Trireme on the machines that people have: `trireme up` with a stub resolver, a firewall, a strict umask and few open files,
+//! and clusters of several machines (`real`).
 
 mod applications;
 mod machine;
@@ -72,7 +72,7 @@ async fn a_cluster_works_on_a_hardened_machine() {
     assert!(open_files(&cluster, "master-1") > 1024 && open_files(&cluster, "node-1") > 1024);
 
     let cgroup = cgroup_root(&cluster.layout().process("node-1"), "node-1");
-    let cgroup = cgroup.parent().and_then(|folder| folder.strip_prefix("/").ok()).expect("the cgroup of the node's folder");
+    let cgroup = cgroup.parent().and_then(|dir| dir.strip_prefix("/").ok()).expect("the cgroup of the node's directory");
     let has_cgroup = || ["/sys/fs/cgroup", "/sys/fs/cgroup/memory"].iter().any(|root| Path::new(root).join(cgroup).exists());
     assert!(has_cgroup());
     cluster.trireme(&["down", "--purge"]);

@@ -5,7 +5,7 @@ use std::{fs, os::unix::fs::PermissionsExt, process::Command};
 use crate::{process, workspace};
 
 /// What `make` prints before it fails, with a `cargo` that runs `script`.
-fn complaint(script: &str, variable: Option<(&str, &str)>) -> String {
+fn problem(script: &str, variable: Option<(&str, &str)>) -> String {
     let programs = tempfile::tempdir().unwrap();
     let cargo = programs.path().join("cargo");
     fs::write(&cargo, format!("#!/bin/sh\n{script}\n")).unwrap();
@@ -28,7 +28,7 @@ fn make_stops_early_with_a_remedy() {
         (current, Some(("CARGO_BUILD_TARGET", "x86_64-unknown-linux-musl")), "Unset it"),
     ];
     for (script, variable, remedy) in cases {
-        let printed = complaint(script, variable);
+        let printed = problem(script, variable);
         assert!(printed.contains(remedy), "{printed}");
     }
 }

@@ -1,5 +1,5 @@
 //! The files of a crate must not import each other in a circle, because they could only be understood together. Neither must its
-//! top-level modules, each with all the files in its folder.
+//! top-level modules, each with all the files in its directory.
 //!
 //! Only real uses count: neither a `pub use`, which re-exports a name, nor the imports of tests.
 
@@ -168,11 +168,11 @@ fn read(file: &Path, module: ModulePath, sources: &mut BTreeMap<ModulePath, (Pat
         }
     }
     reader.visit_file(&parsed);
-    let is_folder = ["mod.rs", "lib.rs", "main.rs"].iter().any(|name| file.ends_with(name));
-    let folder = if is_folder { file.parent().unwrap().to_owned() } else { file.with_extension("") };
+    let is_dir = ["mod.rs", "lib.rs", "main.rs"].iter().any(|name| file.ends_with(name));
+    let dir = if is_dir { file.parent().unwrap().to_owned() } else { file.with_extension("") };
     sources.insert(module.clone(), (file.to_owned(), reader.source));
     for child in reader.children {
-        let files = [folder.join(format!("{child}.rs")), folder.join(&child).join("mod.rs")];
+        let files = [dir.join(format!("{child}.rs")), dir.join(&child).join("mod.rs")];
         if let Some(file) = files.iter().find(|file| file.exists()) {
             read(file, [&module[..], &[child]].concat(), sources);
         }
@@ -249,30 +249,30 @@ mod tests {
 
     #[test]
     fn a_circle_through_a_re_export_is_found() {
-        let folder = std::env::temp_dir().join(format!("trireme-circles-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).unwrap();
-        let write = |name: &str, text: &str| std::fs::write(folder.join(name), text).unwrap();
+        let dir = std::env::temp_dir().join(format!("trireme-circles-{}", std::process::id()));
+        std::fs::create_dir_all(&dir).unwrap();
+        let write = |name: &str, text: &str| std::fs::write(dir.join(name), text).unwrap();
         write("lib.rs", "mod a; mod b; mod c; pub use a::A; pub use c::C;");
         write("a.rs", "use crate::b::B; pub struct A(B);");
         write("b.rs", "pub struct B; impl B { fn f() { println!(\"{}\", crate::A::new()) } }");
         write("c.rs", "use super::A; pub struct C(A); #[cfg(test)] mod tests { use crate::b; }");
-        let found = circles_of(&folder.join("lib.rs"), FILES);
-        assert_eq!(found, [[folder.join("a.rs"), folder.join("b.rs")]]);
-        std::fs::remove_dir_all(folder).unwrap();
+        let found = circles_of(&dir.join("lib.rs"), FILES);
+        assert_eq!(found, [[dir.join("a.rs"), dir.join("b.rs")]]);
+        std::fs::remove_dir_all(dir).unwrap();
     }
 
     #[test]
-    fn a_circle_between_folders_is_found_although_their_files_have_none() {
-        let folder = std::env::temp_dir().join(format!("trireme-folder-circles-{}", std::process::id()));
-        std::fs::create_dir_all(folder.join("a")).unwrap();
-        let write = |name: &str, text: &str| std::fs::write(folder.join(name), text).unwrap();
+    fn a_circle_between_directories_is_found_although_their_files_have_none() {
+        let dir = std::env::temp_dir().join(format!("trireme-folder-circles-{}", std::process::id()));
+        std::fs::create_dir_all(dir.join("a")).unwrap();
+        let write = |name: &str, text: &str| std::fs::write(dir.join(name), text).unwrap();
         write("lib.rs", "mod a; mod b;");
         write("a/mod.rs", "pub mod top; pub mod bottom;");
         write("a/top.rs", "use crate::b::B;");
         write("a/bottom.rs", "pub struct A;");
         write("b.rs", "use crate::a::bottom::A; pub struct B(A);");
-        assert_eq!(circles_of(&folder.join("lib.rs"), FILES).len(), 0);
-        assert_eq!(circles_of(&folder.join("lib.rs"), TOP_LEVEL), [[folder.join("a/mod.rs"), folder.join("b.rs")]]);
-        std::fs::remove_dir_all(folder).unwrap();
+        assert_eq!(circles_of(&dir.join("lib.rs"), FILES).len(), 0);
+        assert_eq!(circles_of(&dir.join("lib.rs"), TOP_LEVEL), [[dir.join("a/mod.rs"), dir.join("b.rs")]]);
+        std::fs::remove_dir_all(dir).unwrap();
     }
 }

@@ -18,34 +18,34 @@ const GO_PACKAGE: &str = "go-nocgo=1.26";
 
 /// Makes a virtual environment with the packages `kubernetes`, `kopf` and `grpcio`, and a generator of clients.
 pub fn install_python_packages() -> Result<()> {
-    let installed = workspace::install_once(&workspace::cache()?.join("python"), PYTHON_PACKAGES, |folder| {
-        process::run(Command::new("python3").args(["-m", "venv"]).arg(folder))?;
+    let installed = workspace::install_once(&workspace::cache()?.join("python"), PYTHON_PACKAGES, |dir| {
+        process::run(Command::new("python3").args(["-m", "venv"]).arg(dir))?;
         let pip = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps"];
         let packages = PYTHON_PACKAGES.lines().filter(|line| !line.starts_with('#'));
-        process::run(Command::new(folder.join("bin/python")).args(pip).args(packages))
+        process::run(Command::new(dir.join("bin/python")).args(pip).args(packages))
     });
     installed.context("cannot install the Python packages for tests; they need Python 3.11 or later")
 }
 
 /// Makes a virtual environment with moto's server and boto3.
 pub fn install_moto() -> Result<()> {
-    workspace::install_once(&workspace::cache()?.join("moto"), MOTO_PACKAGES, |folder| {
-        process::run(Command::new("python3").args(["-m", "venv"]).arg(folder))?;
+    workspace::install_once(&workspace::cache()?.join("moto"), MOTO_PACKAGES, |dir| {
+        process::run(Command::new("python3").args(["-m", "venv"]).arg(dir))?;
         let pip = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check"];
-        process::run(Command::new(folder.join("bin/python")).args(pip).args(MOTO_PACKAGES.split(' ')))
+        process::run(Command::new(dir.join("bin/python")).args(pip).args(MOTO_PACKAGES.split(' ')))
     })
 }
 
 /// Installs Helm from conda-forge. Without micromamba, the tests use the `helm` in `PATH`.
 pub fn install_helm() -> Result<()> {
-    let folder = workspace::cache()?.join("helm");
+    let dir = workspace::cache()?.join("helm");
     let Some(micromamba) = process::find_program("micromamba") else {
-        if !folder.exists() && process::find_program("helm").is_none() {
+        if !dir.exists() && process::find_program("helm").is_none() {
             eprintln!("The test of Helm will fail: install helm, or micromamba, which then installs it.");
         }
         return Ok(());
     };
-    install_from_conda(&micromamba, &folder, HELM_PACKAGE)
+    install_from_conda(&micromamba, &dir, HELM_PACKAGE)
 }
 
 /// Installs Go from conda-forge. Without micromamba, the tests use the `go` in `PATH`.
@@ -84,9 +84,9 @@ pub fn provide_rust_tool(name: &str, version: &str) -> Result<PathBuf> {
     Ok(directory.join("bin").join(name))
 }
 
-pub fn install_from_conda(micromamba: &Path, folder: &Path, package: &str) -> Result<()> {
-    workspace::install_once(folder, package, |folder| {
+pub fn install_from_conda(micromamba: &Path, dir: &Path, package: &str) -> Result<()> {
+    workspace::install_once(dir, package, |dir| {
         let create = ["create", "--quiet", "--yes", "--channel", "conda-forge", package, "--prefix"];
-        process::run(Command::new(micromamba).args(create).arg(folder))
+        process::run(Command::new(micromamba).args(create).arg(dir))
     })
 }

@@ -21,12 +21,10 @@ pub struct ConsoleArgs {
 /// When there is no recent Node.js and no way to install one, or when a script fails.
 pub fn run(args: &ConsoleArgs) -> Result<()> {
     let path = path_with_node()?;
-    let folder = workspace::root().join("console/web");
-    let npm = |arguments: &[&str]| process::run(Command::new("npm").args(arguments).current_dir(&folder).env("PATH", &path));
-    let lock = fs::read_to_string(folder.join("package-lock.json")).context("cannot read package-lock.json")?;
-    workspace::install_once(&folder.join("node_modules"), &lock, |_| {
-        npm(&["ci", "--ignore-scripts", "--no-audit", "--no-fund"])
-    })?;
+    let dir = workspace::root().join("console/web");
+    let npm = |arguments: &[&str]| process::run(Command::new("npm").args(arguments).current_dir(&dir).env("PATH", &path));
+    let lock = fs::read_to_string(dir.join("package-lock.json")).context("cannot read package-lock.json")?;
+    workspace::install_once(&dir.join("node_modules"), &lock, |_| npm(&["ci", "--ignore-scripts", "--no-audit", "--no-fund"]))?;
     args.scripts.iter().try_for_each(|script| npm(&["run", "--silent", script]))
 }
 
@@ -39,9 +37,9 @@ fn path_with_node() -> Result<OsString> {
     let [major, minor] = OLDEST_NODE;
     let micromamba = process::find_program("micromamba")
         .with_context(|| format!("the console's checks need Node.js {major}.{minor} or later; install it, or micromamba"))?;
-    let folder = workspace::cache()?.join("node");
-    clients::install_from_conda(&micromamba, &folder, NODE_PACKAGE)?;
-    Ok(env::join_paths([folder.join("bin")].into_iter().chain(env::split_paths(&path)))?)
+    let dir = workspace::cache()?.join("node");
+    clients::install_from_conda(&micromamba, &dir, NODE_PACKAGE)?;
+    Ok(env::join_paths([dir.join("bin")].into_iter().chain(env::split_paths(&path)))?)
 }
 
 fn is_recent(version: &str) -> bool {

@@ -31,11 +31,11 @@ pub fn run(args: &DemoImageArgs) -> Result<()> {
     Ok(())
 }
 
-/// Creates the root file system: busybox, a link for each of its commands, and the usual folders.
+/// Creates the root file system: busybox, a link for each of its commands, and the usual directories.
 fn fill(root: &Path) -> Result<()> {
     let busybox = process::find_program("busybox").context("there is no busybox; install the package busybox-static")?;
-    for folder in ["bin", "etc", "proc", "sys", "dev", "tmp"] {
-        fs::create_dir_all(root.join(folder)).with_context(|| format!("cannot create {}", root.join(folder).display()))?;
+    for dir in ["bin", "etc", "proc", "sys", "dev", "tmp"] {
+        fs::create_dir_all(root.join(dir)).with_context(|| format!("cannot create {}", root.join(dir).display()))?;
     }
     fs::copy(&busybox, root.join("bin/busybox"))?;
     let commands = process::output(Command::new(&busybox).arg("--list"))?;

@@ -14,7 +14,7 @@ use syn::{
 use crate::{sources::project_files, workspace};
 
 /// The code in here works on built-in kinds only.
-const FOLDERS: [&str; 5] = [
+const DIRS: [&str; 5] = [
     "api/kinds/src/builtin/",
     "api/server/src/admission/",
     "api/server/src/loops/",
@@ -102,7 +102,7 @@ fn every_path_of_a_field_is_in_the_table_of_types() {
     let mut checked = 0;
     let mut unknown = Vec::new();
     for name in project_files(&root) {
-        if !name.ends_with(".rs") || !FOLDERS.iter().any(|folder| name.starts_with(folder)) {
+        if !name.ends_with(".rs") || !DIRS.iter().any(|dir| name.starts_with(dir)) {
             continue;
         }
         // A deleted file can still be in git's index.

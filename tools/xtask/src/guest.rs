@@ -26,7 +26,7 @@ const GUEST_SETTINGS: [(&str, &str); 2] = [("TRIREME_CASES_AT_ONCE", "8"), ("TRI
 
 #[derive(Debug, Args)]
 pub struct GuestArgs {
-    /// The command to run as root. It sees the current folder, the workspace, the cache and the variables `TRIREME_…`. If it
+    /// The command to run as root. It sees the current directory, the workspace, the cache and the variables `TRIREME_…`. If it
     /// ends with 75, it runs again after a reboot. Without one, the guest is only built.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     pub command: Vec<String>,
@@ -49,12 +49,12 @@ pub fn run(args: &GuestArgs) -> Result<()> {
     outcome
 }
 
-fn build(folder: &Path) -> Result<()> {
+fn build(dir: &Path) -> Result<()> {
     ensure!(cfg!(target_arch = "x86_64"), "Debian has user-mode Linux only for x86-64");
     packages::provide_program("mmdebstrap", "mmdebstrap")?;
     packages::provide_file("/usr/share/keyrings/debian-archive-keyring.gpg", "debian-archive-keyring")?;
-    fs::create_dir_all(folder)?;
-    process::run(packages::as_root("bash", &["-eu", "-o", "pipefail", "-c", BUILD_SCRIPT])?.current_dir(folder))
+    fs::create_dir_all(dir)?;
+    process::run(packages::as_root("bash", &["-eu", "-o", "pipefail", "-c", BUILD_SCRIPT])?.current_dir(dir))
 }
 
 fn run_to_end(guest: &Path, exchange: &Path, command: &[String]) -> Result<()> {
@@ -70,13 +70,13 @@ fn run_to_end(guest: &Path, exchange: &Path, command: &[String]) -> Result<()> {
 /// Returns the command's exit code. The guest then loses its power.
 fn boot(guest: &Path, exchange: &Path) -> Result<String> {
     File::create(exchange.join("swap"))?.set_len(SWAP_BYTES)?;
-    let folder = exchange.display();
-    // The kernel and its processes wake each other for every system call, which is much faster on one core. At its end, the kernel
-    // signals its whole process group.
+    let dir = exchange.display();
+    // The kernel and its processes wake each other for every system call, which is much faster on one core. At its end, the
+    // kernel signals its whole process group.
     let mut kernel = Command::new("setsid");
     kernel.args(["--wait", "setpriv", "--pdeathsig", "TERM", "taskset", "--cpu-list", &last_core()?]).arg(guest.join("linux"));
-    kernel.arg(format!("ubd0={folder}/changes,{}", guest.join("disk.img").display())).arg(format!("ubd1={folder}/swap"));
-    kernel.arg(format!("uml_dir={folder}")).arg(format!("exchange={folder}")).args(KERNEL_ARGUMENTS.split_whitespace());
+    kernel.arg(format!("ubd0={dir}/changes,{}", guest.join("disk.img").display())).arg(format!("ubd1={dir}/swap"));
+    kernel.arg(format!("uml_dir={dir}")).arg(format!("exchange={dir}")).args(KERNEL_ARGUMENTS.split_whitespace());
     // It would make a terminal of ours raw and non-blocking.
     let mut running = kernel.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().context("cannot start the guest")?;
     if let Some(mut console) = running.stdout.take() {
@@ -96,18 +96,17 @@ fn last_core() -> Result<String> {
     last.map(str::to_owned).context("/proc/self/status lists no cores")
 }
 
-/// What the guest runs: it mounts folders of this machine at the same paths, and runs the command.
+/// What the guest runs: it mounts directories of this machine at the same paths, and runs the command.
 fn script(command: &[String]) -> Result<String> {
     let current = env::current_dir()?;
     let cache = workspace::cache()?;
     let programs = [Some(PathBuf::from(&command[0])), env::var_os("TRIREME_BIN").map(PathBuf::from)];
-    let mut folders = BTreeSet::from([current.clone(), workspace::root(), cache.clone()]);
-    folders
-        .extend(programs.iter().flatten().filter(|path| path.is_absolute()).filter_map(|path| path.parent()).map(Path::to_owned));
+    let mut dirs = BTreeSet::from([current.clone(), workspace::root(), cache.clone()]);
+    dirs.extend(programs.iter().flatten().filter(|path| path.is_absolute()).filter_map(|path| path.parent()).map(Path::to_owned));
 
     let mut script = String::from("set -e\n");
-    for folder in &folders {
-        writeln!(script, "mkdir -p {0}; busybox mount -t hostfs -o {0} host {0}", quote(&folder.to_string_lossy()))?;
+    for dir in &dirs {
+        writeln!(script, "mkdir -p {0}; busybox mount -t hostfs -o {0} host {0}", quote(&dir.to_string_lossy()))?;
     }
     writeln!(script, "export XDG_CACHE_HOME={}", quote(&cache.parent().unwrap_or(&cache).to_string_lossy()))?;
     let defaults = GUEST_SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned()));

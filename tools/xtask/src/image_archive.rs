@@ -1,4 +1,4 @@
-//! Turns a folder into a container image with one layer.
+//! Turns a directory into a container image with one layer.
 
 use std::{fs, path::Path, process::Command};
 
@@ -7,33 +7,33 @@ use serde_json::{Value, json};
 
 use crate::process;
 
-/// Writes an image as an archive in the format of `docker save`. `fill` creates its files in an empty folder. `defaults` is the
-/// `config` of the OCI image specification.
+/// Writes an image as an archive in the format of `docker save`. `fill` creates its files in an empty directory. `defaults` is
+/// the `config` of the OCI image specification.
 ///
 /// # Errors
 /// When `fill` fails, or a file cannot be written.
 pub fn write(file: &Path, reference: &str, defaults: &Value, fill: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
-    let folder = file.with_extension("unpacked");
-    if folder.exists() {
-        fs::remove_dir_all(&folder).with_context(|| format!("cannot delete {}", folder.display()))?;
+    let dir = file.with_extension("unpacked");
+    if dir.exists() {
+        fs::remove_dir_all(&dir).with_context(|| format!("cannot delete {}", dir.display()))?;
     }
-    let root = folder.join("root");
+    let root = dir.join("root");
     fs::create_dir_all(&root).with_context(|| format!("cannot create {}", root.display()))?;
     fill(&root)?;
-    archive(&folder.join("layer.tar"), &root, &["."])?;
-    let layer = sha256(&folder.join("layer.tar"))?;
-    fs::write(folder.join("config.json"), configuration(&layer, std::env::consts::ARCH, defaults).to_string())?;
+    archive(&dir.join("layer.tar"), &root, &["."])?;
+    let layer = sha256(&dir.join("layer.tar"))?;
+    fs::write(dir.join("config.json"), configuration(&layer, std::env::consts::ARCH, defaults).to_string())?;
     let manifest = json!([{"Config": "config.json", "RepoTags": [reference], "Layers": ["layer.tar"]}]);
-    fs::write(folder.join("manifest.json"), manifest.to_string())?;
+    fs::write(dir.join("manifest.json"), manifest.to_string())?;
     fs::remove_dir_all(&root)?;
-    archive(file, &folder, &["manifest.json", "config.json", "layer.tar"])?;
-    Ok(fs::remove_dir_all(&folder)?)
+    archive(file, &dir, &["manifest.json", "config.json", "layer.tar"])?;
+    Ok(fs::remove_dir_all(&dir)?)
 }
 
 /// In the archive, root owns all files and everybody can read them.
-fn archive(file: &Path, folder: &Path, entries: &[&str]) -> Result<()> {
+fn archive(file: &Path, dir: &Path, entries: &[&str]) -> Result<()> {
     let mut tar = Command::new("tar");
-    tar.args(["--owner=0", "--group=0", "--numeric-owner", "--mode=a+rX", "-cf"]).arg(file).arg("-C").arg(folder);
+    tar.args(["--owner=0", "--group=0", "--numeric-owner", "--mode=a+rX", "-cf"]).arg(file).arg("-C").arg(dir);
     process::run(tar.args(entries))
 }
 

@@ -26,7 +26,7 @@ struct Recipe {
     name: &'static str,
     /// The image also gets what these packages depend on.
     packages: &'static [&'static str],
-    /// Runs on this machine, in the image's root folder, after [`BASE_SCRIPT`].
+    /// Runs on this machine, in the image's root directory, after [`BASE_SCRIPT`].
     script: &'static str,
     entrypoint: &'static str,
 }
@@ -69,7 +69,8 @@ const RECIPES: &[Recipe] = &[
 
 const BASE_PACKAGES: &[&str] = &["busybox-static", "dash"];
 const BASE_SCRIPT: &str = include_str!("../images/base.sh");
-/// How the names of large packages start that no image needs: the tools that install packages, translations, and PostgreSQL's JIT.
+/// How the names of large packages start that no image needs: the tools that install packages, translations, and PostgreSQL's
+/// JIT.
 const UNUSED_PACKAGES: &[&str] = &["dpkg", "perl", "libperl", "passwd", "locales", "libc-l10n", "libllvm", "libz3"];
 
 /// Builds the images, and prints the path of each archive.
@@ -85,8 +86,8 @@ pub fn run(args: &ImagesArgs) -> Result<()> {
 }
 
 fn build(recipe: &Recipe) -> Result<PathBuf> {
-    let folder = workspace::cache()?.join("images").join(recipe.name);
-    let archive = folder.join("image.tar");
+    let dir = workspace::cache()?.join("images").join(recipe.name);
+    let archive = dir.join("image.tar");
     let defaults = json!({
         "Env": ["PATH=/usr/local/bin:/usr/sbin:/usr/bin"],
         "Entrypoint": [recipe.entrypoint],
@@ -94,7 +95,7 @@ fn build(recipe: &Recipe) -> Result<PathBuf> {
         "WorkingDir": "/data",
     });
     let inputs = format!("{recipe:?} {defaults} {BASE_PACKAGES:?} {UNUSED_PACKAGES:?} {BASE_SCRIPT}");
-    workspace::install_once(&folder, &inputs, |_| {
+    workspace::install_once(&dir, &inputs, |_| {
         image_archive::write(&archive, &format!("example.test/{}:1", recipe.name), &defaults, |root| {
             unpack(&with_dependencies(&[BASE_PACKAGES, recipe.packages].concat())?, root)?;
             run_script(BASE_SCRIPT, root)?;
@@ -118,11 +119,11 @@ fn with_dependencies(names: &[&str]) -> Result<Vec<String>> {
 }
 
 fn unpack(names: &[String], root: &Path) -> Result<()> {
-    // Some packages use /lib and others /usr/lib. Both must be the same folder.
-    for folder in ["bin", "sbin", "lib", "lib64"] {
-        let target = Path::new("usr").join(folder);
+    // Some packages use /lib and others /usr/lib. Both must be the same directory.
+    for dir in ["bin", "sbin", "lib", "lib64"] {
+        let target = Path::new("usr").join(dir);
         fs::create_dir_all(root.join(&target))?;
-        symlink(target, root.join(folder))?;
+        symlink(target, root.join(dir))?;
     }
     process::run(Command::new("apt-get").args(["download", "-qq"]).args(names).current_dir(root))
         .context("the package lists may be out of date; run `apt-get update`")?;

@@ -55,7 +55,7 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Task {
-    /// Compile RocksDB once for this machine, and print the folder of the archive for ROCKSDB_LIB_DIR.
+    /// Compile RocksDB once for this machine, and print the directory of the archive for ROCKSDB_LIB_DIR.
     Rocksdb(rocksdb::RocksdbArgs),
     /// Install the packages for a purpose that are missing on this machine.
     Packages(packages::PackagesArgs),

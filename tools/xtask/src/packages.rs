@@ -52,7 +52,7 @@ struct Package {
 enum Content {
     Program(&'static str),
     File(&'static str),
-    /// Below a folder in `/usr/lib` whose name varies, such as that of the machine's architecture.
+    /// Below a directory in `/usr/lib` whose name varies, such as that of the machine's architecture.
     Library(&'static str),
 }
 
@@ -138,8 +138,8 @@ impl Content {
             Self::Program(name) => process::find_program(name).is_some(),
             Self::File(path) => Path::new(path).exists(),
             Self::Library(path) => {
-                let folders = std::fs::read_dir("/usr/lib").into_iter().flatten().flatten();
-                folders.into_iter().any(|folder| folder.path().join(path).exists())
+                let dirs = std::fs::read_dir("/usr/lib").into_iter().flatten().flatten();
+                dirs.into_iter().any(|dir| dir.path().join(path).exists())
             }
         }
     }
@@ -285,7 +285,7 @@ fn fetch_prometheus() -> Result<()> {
     unpack("prometheus", &root)
 }
 
-/// Puts the files of a package into a folder.
+/// Puts the files of a package into a directory.
 fn unpack(package: &str, root: &Path) -> Result<()> {
     let download = root.join("download");
     std::fs::create_dir_all(&download).with_context(|| format!("cannot make {}", download.display()))?;

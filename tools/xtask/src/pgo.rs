@@ -30,8 +30,8 @@ const PORT_BASE: &str = "25443";
 
 #[derive(Debug, Args)]
 pub struct PgoArgs {
-    /// A folder for both builds and the profile. The result is `trireme` in it.
-    folder: PathBuf,
+    /// A directory for both builds and the profile. The result is `trireme` in it.
+    dir: PathBuf,
     /// The arguments of cargo that build the binary in the profile `dist`.
     #[arg(last = true, required = true)]
     build: Vec<String>,
@@ -41,25 +41,26 @@ pub struct PgoArgs {
 /// When a build or a benchmark fails, or `llvm-profdata` cannot be installed.
 pub fn run(args: &PgoArgs) -> Result<()> {
     let merger = llvm_profdata()?;
-    let folder = std::path::absolute(&args.folder)?;
-    let (counts, profile) = (folder.join("counts"), folder.join("merged.profdata"));
+    let dir = std::path::absolute(&args.dir)?;
+    let (counts, profile) = (dir.join("counts"), dir.join("merged.profdata"));
 
     eprintln!("Step 1 of 3: building with counters");
-    let counting = build(args, &folder.join("counting"), &["-Cprofile-generate", COUNT_IN_FILE])?;
+    let counting = build(args, &dir.join("counting"), &["-Cprofile-generate", COUNT_IN_FILE])?;
 
     eprintln!("Step 2 of 3: running the benchmarks");
     if counts.exists() {
         fs::remove_dir_all(&counts).with_context(|| format!("cannot delete {}", counts.display()))?;
     }
     let cluster = std::env::temp_dir().join(format!("trireme-pgo-{}", std::process::id()));
-    Training { binary: counting, counts: counts.clone(), cluster }.run(&folder.join("scale"))?;
-    // Functions that never ran, such as those for real containers, get no profile. With counts of 0 they would be optimized for size.
+    Training { binary: counting, counts: counts.clone(), cluster }.run(&dir.join("scale"))?;
+    // Functions that never ran, such as those for real containers, get no profile. With counts of 0 they would be optimized for
+    // size.
     process::run(Command::new(merger).args(["merge", "--sparse", "--output"]).arg(&profile).arg(&counts))?;
     fs::remove_dir_all(&counts).with_context(|| format!("cannot delete {}", counts.display()))?;
 
     eprintln!("Step 3 of 3: building with the profile");
-    let optimized = build(args, &folder.join("optimized"), &[&format!("-Cprofile-use={}", profile.display())])?;
-    fs::copy(&optimized, folder.join("trireme")).with_context(|| format!("cannot copy {}", optimized.display()))?;
+    let optimized = build(args, &dir.join("optimized"), &[&format!("-Cprofile-use={}", profile.display())])?;
+    fs::copy(&optimized, dir.join("trireme")).with_context(|| format!("cannot copy {}", optimized.display()))?;
     Ok(())
 }
 
@@ -78,15 +79,15 @@ fn llvm_profdata() -> Result<PathBuf> {
 }
 
 /// Returns the path of the binary.
-fn build(args: &PgoArgs, target_folder: &Path, flags: &[&str]) -> Result<PathBuf> {
+fn build(args: &PgoArgs, target_dir: &Path, flags: &[&str]) -> Result<PathBuf> {
     // With a named target, build scripts and macros do not get the flags.
     let target = workspace::host_triple()?;
     let own_flags = std::env::var("RUSTFLAGS").unwrap_or_default();
     let flags: Vec<&str> = own_flags.split_whitespace().chain(flags.iter().copied()).chain([NO_VALUE_PROFILES]).collect();
     let mut cargo = workspace::cargo();
-    cargo.args(&args.build).args(["--target", &target, "--target-dir"]).arg(target_folder);
+    cargo.args(&args.build).args(["--target", &target, "--target-dir"]).arg(target_dir);
     process::run(cargo.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f")))?;
-    Ok(target_folder.join(target).join("dist/trireme"))
+    Ok(target_dir.join(target).join("dist/trireme"))
 }
 
 /// Reads the output of `trireme up` until the cluster is ready.

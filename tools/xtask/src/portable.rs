@@ -68,25 +68,23 @@ impl Processor {
 
 /// The installed compilers.
 pub struct Toolchain {
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 impl Toolchain {
     /// Installs them into the cache, unless they are there.
     pub fn provide() -> Result<Self> {
-        let folder = workspace::cache()?.join("portable");
-        workspace::install_once(&folder, &TOOLS.join(" "), |folder| {
+        let dir = workspace::cache()?.join("portable");
+        workspace::install_once(&dir, &TOOLS.join(" "), |dir| {
             process::find_program("micromamba").context("the compilers come from conda-forge; install micromamba")?;
             let mut create = Command::new("micromamba");
-            process::run(
-                create.args(["create", "--quiet", "--yes", "--channel", "conda-forge", "--prefix"]).arg(folder).args(TOOLS),
-            )
+            process::run(create.args(["create", "--quiet", "--yes", "--channel", "conda-forge", "--prefix"]).arg(dir).args(TOOLS))
         })?;
-        Ok(Self { folder })
+        Ok(Self { dir })
     }
 
     pub fn program(&self, name: &str) -> PathBuf {
-        self.folder.join("bin").join(name)
+        self.dir.join("bin").join(name)
     }
 
     fn program_for(&self, processor: Processor, name: &str) -> PathBuf {
@@ -99,21 +97,21 @@ impl Toolchain {
         fs::canonicalize(path.trim()).with_context(|| format!("the compiler for {} has no {name}", processor.name()))
     }
 
-    /// A folder with the C++ library as an archive alone. A linker that looks there first takes it for `-lstdc++`.
+    /// A directory with the C++ library as an archive alone. A linker that looks there first takes it for `-lstdc++`.
     fn static_cxx_library(&self, processor: Processor) -> Result<PathBuf> {
-        let folder = self.folder.join("static").join(processor.name());
-        let link = folder.join("libstdc++.a");
+        let dir = self.dir.join("static").join(processor.name());
+        let link = dir.join("libstdc++.a");
         if !link.exists() {
-            fs::create_dir_all(&folder)?;
+            fs::create_dir_all(&dir)?;
             std::os::unix::fs::symlink(self.library(processor, "libstdc++.a")?, link)?;
         }
-        Ok(folder)
+        Ok(dir)
     }
 
     /// The words before a program of this processor, which run it under qemu and with glibc 2.28.
     pub fn emulator(&self, processor: Processor) -> Result<Vec<String>> {
         let qemu = packages::provide_program(&format!("qemu-{}", processor.name()), "qemu-user")?;
-        let root = self.folder.join(format!("{}-conda-linux-gnu/sysroot", processor.name()));
+        let root = self.dir.join(format!("{}-conda-linux-gnu/sysroot", processor.name()));
         let unwinder = self.library(processor, "libgcc_s.so.1")?;
         // Otherwise the loader would find this machine's C library.
         let libraries = format!("LD_LIBRARY_PATH={}/lib64:{}", root.display(), unwinder.parent().unwrap_or(&root).display());
@@ -125,7 +123,7 @@ fn text(path: &Path) -> String {
     path.to_string_lossy().into_owned()
 }
 
-/// Runs cargo. What it builds is in the folder of the processor's triple, below the target folder.
+/// Runs cargo. What it builds is in the directory of the processor's triple, below the target directory.
 ///
 /// # Errors
 /// When the compilers cannot be installed, or cargo fails.

@@ -34,11 +34,11 @@ pub fn run(command: &mut Command) -> Result<()> {
     Ok(())
 }
 
-/// Finds a program in `PATH`, or in the folders of system administration programs, which `PATH` often lacks.
+/// Finds a program in `PATH`, or in the directories of system administration programs, which `PATH` often lacks.
 pub fn find_program(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let administrators = ["/usr/sbin", "/sbin"].map(PathBuf::from);
-    std::env::split_paths(&path).chain(administrators).map(|folder| folder.join(name)).find(|file| file.is_file())
+    std::env::split_paths(&path).chain(administrators).map(|dir| dir.join(name)).find(|file| file.is_file())
 }
 
 /// The memory that programs can use without swapping, in KiB. `None` if the system does not report it.

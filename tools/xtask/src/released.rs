@@ -20,7 +20,8 @@ fn releases(changelog: &str) -> Vec<(&str, &str)> {
     releases
 }
 
-/// Builds each one from this clone's history into `released/VERSION/` of the cache, unless it is there. Its Makefile goes there too.
+/// Builds each one from this clone's history into `released/VERSION/` of the cache, unless it is there. Its Makefile goes there
+/// too.
 ///
 /// # Errors
 /// When the clone lacks a commit, or a build fails.
@@ -29,8 +30,8 @@ pub fn run() -> Result<()> {
     let target = released.join("target");
     let changelog = fs::read_to_string(workspace::root().join("CHANGELOG.md"))?;
     for (version, commit) in releases(&changelog) {
-        workspace::install_once(&released.join(version), commit, |folder| {
-            let source = folder.join("source");
+        workspace::install_once(&released.join(version), commit, |dir| {
+            let source = dir.join("source");
             fs::create_dir_all(&source)?;
             let mut export = Command::new("bash");
             export.args(["-eo", "pipefail", "-c", r#"git archive "$0" | tar --extract --touch --directory "$1""#, commit]);
@@ -40,8 +41,8 @@ pub fn run() -> Result<()> {
             // Without optimization, a build takes half as long.
             build.envs([("CARGO_PROFILE_DEV_OPT_LEVEL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "0"), ("CARGO_INCREMENTAL", "0")]);
             process::run(&mut build)?;
-            fs::copy(target.join("debug/trireme"), folder.join("trireme"))?;
-            fs::copy(source.join("Makefile"), folder.join("Makefile"))?;
+            fs::copy(target.join("debug/trireme"), dir.join("trireme"))?;
+            fs::copy(source.join("Makefile"), dir.join("Makefile"))?;
             Ok(fs::remove_dir_all(source)?)
         })?;
     }

@@ -1,4 +1,4 @@
-//! The workspace's folder, its metadata, and the cache folder.
+//! The workspace's directory, its metadata, and the cache directory.
 
 use std::{
     fs,
@@ -11,7 +11,8 @@ use serde_json::Value;
 
 use crate::process;
 
-/// The root of the workspace that contains the current directory. A path from compile time would be wrong after the checkout has moved.
+/// The root of the workspace that contains the current directory. A path from compile time would be wrong after the checkout has
+/// moved.
 pub fn root() -> PathBuf {
     let current = std::env::current_dir().unwrap_or_default();
     current.ancestors().find(|directory| directory.join("tools/xtask/Cargo.toml").is_file()).unwrap_or(&current).to_owned()
@@ -56,30 +57,30 @@ pub fn rustc_fact(name: &str) -> Result<String> {
     value.map(str::to_owned).with_context(|| format!("`rustc -vV` names no {name}"))
 }
 
-/// The folder for files that are expensive to build and that all clones share: `$XDG_CACHE_HOME/trireme`, by default
+/// The directory for files that are expensive to build and that all clones share: `$XDG_CACHE_HOME/trireme`, by default
 /// `~/.cache/trireme`. It may not exist yet.
 ///
 /// # Errors
-/// When no home folder is known.
+/// When no home directory is known.
 pub fn cache() -> Result<PathBuf> {
     let named = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
     let base = match named {
         Some(path) => path,
-        None => std::env::home_dir().context("no home folder is known; set XDG_CACHE_HOME")?.join(".cache"),
+        None => std::env::home_dir().context("no home directory is known; set XDG_CACHE_HOME")?.join(".cache"),
     };
     Ok(base.join("trireme"))
 }
 
-/// Replaces a folder of the cache, unless an installation of the same `versions` has finished there.
-pub fn install_once(folder: &Path, versions: &str, install: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
-    let record = folder.join("installed-versions");
+/// Replaces a directory of the cache, unless an installation of the same `versions` has finished there.
+pub fn install_once(dir: &Path, versions: &str, install: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
+    let record = dir.join("installed-versions");
     if fs::read_to_string(&record).is_ok_and(|installed| installed == versions) {
         return Ok(());
     }
-    eprintln!("Installing into {}", folder.display());
-    if folder.exists() {
-        fs::remove_dir_all(folder).with_context(|| format!("cannot delete {}", folder.display()))?;
+    eprintln!("Installing into {}", dir.display());
+    if dir.exists() {
+        fs::remove_dir_all(dir).with_context(|| format!("cannot delete {}", dir.display()))?;
     }
-    install(folder)?;
+    install(dir)?;
     fs::write(&record, versions).with_context(|| format!("cannot write {}", record.display()))
 }

@@ -14,7 +14,7 @@ use trireme_output::{OutputFormat, say};
 
 use crate::{
     cli::{ImageListArgs, ImageLoadArgs, ImageRemoveArgs},
-    node::node_folder,
+    node::node_dir,
 };
 
 /// The name under which this command uses the shared image store.
@@ -23,7 +23,7 @@ const OWNER: &str = "image-load";
 /// The runtime of the local nodes: the one that they chose if the cluster's is `auto`.
 fn runtime(layout: &Layout, spec: &ClusterSpec) -> Result<RuntimeChoice> {
     for node in &spec.nodes {
-        if let Some(found) = node_folder::read(&layout.process(&node.name))? {
+        if let Some(found) = node_dir::read(&layout.process(&node.name))? {
             return Ok(found.runtime);
         }
     }
@@ -32,10 +32,10 @@ fn runtime(layout: &Layout, spec: &ClusterSpec) -> Result<RuntimeChoice> {
 
 /// The store that the cluster's nodes share, and their number. `None` if each has its own.
 fn open_store(cluster: &ApiArgs) -> Result<Option<(ImageStore, usize)>> {
-    if cluster.kubeconfig.is_some() || installed::is_meant(&cluster.folder) {
+    if cluster.kubeconfig.is_some() || installed::is_meant(&cluster.dir) {
         return Ok(None);
     }
-    let layout = Layout::find(cluster.folder.data_dir.as_deref())?;
+    let layout = Layout::find(cluster.dir.data_dir.as_deref())?;
     let spec = ClusterSpec::load_existing(&layout)?;
     match runtime(&layout, &spec)? {
         RuntimeChoice::Hollow => {

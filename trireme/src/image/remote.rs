@@ -30,18 +30,18 @@ use url::form_urlencoded::Serializer;
 use crate::cli::{ImageListArgs, ImageLoadArgs, ImageRemoveArgs};
 
 const CONCURRENT_NODES: usize = 8;
-const PIECE_BYTES: usize = 256 << 10;
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
+const CHUNK_BYTES: usize = 256 << 10;
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 const LOAD_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// The nodes that have answered with each image, and what went wrong on the others.
 #[derive(Default)]
-struct Answers {
+struct Responses {
     nodes_by_image: BTreeMap<ListedImage, Vec<String>>,
     failures: Vec<String>,
 }
 
-impl Answers {
+impl Responses {
     fn finish(self) -> Result<()> {
         ensure!(self.failures.is_empty(), "{}", self.failures.join("; "));
         Ok(())
@@ -54,7 +54,7 @@ pub fn shown_names<'a>(names: impl IntoIterator<Item = &'a String> + Copy) -> im
     names.into_iter().filter(move |name| !has_tag || !name.contains('@'))
 }
 
-async fn ask_all(config: &Config, method: Method, query: &str, archive: Option<&Path>) -> Result<Answers> {
+async fn ask_all(config: &Config, method: Method, query: &str, archive: Option<&Path>) -> Result<Responses> {
     let nodes = listing::list::<Node>(&kubeconfig::connect(config)?).await?;
     let (kubelets, agents): (Vec<Node>, Vec<Node>) = nodes.into_iter().partition(is_of_kubelet);
     ensure!(!agents.is_empty(), "the cluster has no nodes with Trireme's node agent");
@@ -63,28 +63,28 @@ async fn ask_all(config: &Config, method: Method, query: &str, archive: Option<&
     }
     let asking = stream::iter(agents.iter().map(ResourceExt::name_any));
     let asking = asking.map(async |node| (ask(config, &node, method.clone(), query, archive).await, node));
-    let mut answers = Answers::default();
-    for (answer, node) in asking.buffered(CONCURRENT_NODES).collect::<Vec<_>>().await {
-        match answer {
+    let mut responses = Responses::default();
+    for (response, node) in asking.buffered(CONCURRENT_NODES).collect::<Vec<_>>().await {
+        match response {
             Ok(images) => {
-                images.into_iter().for_each(|image| answers.nodes_by_image.entry(image).or_default().push(node.clone()))
+                images.into_iter().for_each(|image| responses.nodes_by_image.entry(image).or_default().push(node.clone()))
             }
-            Err(error) => answers.failures.push(format!("{node}: {error:#}")),
+            Err(error) => responses.failures.push(format!("{node}: {error:#}")),
         }
     }
-    Ok(answers)
+    Ok(responses)
 }
 
 async fn ask(config: &Config, node: &str, method: Method, query: &str, archive: Option<&Path>) -> Result<Vec<ListedImage>> {
     let body = match archive {
         Some(path) => {
             let file = tokio::fs::File::open(path).await.with_context(|| format!("cannot read {}", path.display()))?;
-            Body::from_stream(ReaderStream::with_capacity(file, PIECE_BYTES))
+            Body::from_stream(ReaderStream::with_capacity(file, CHUNK_BYTES))
         }
         None => Body::empty(),
     };
     let request = Request::builder().method(method).uri(format!("/api/v1/nodes/{node}/proxy/images?{query}")).body(body)?;
-    let limit = if archive.is_some() { LOAD_TIMEOUT } else { ANSWER_TIMEOUT };
+    let limit = if archive.is_some() { LOAD_TIMEOUT } else { RESPONSE_TIMEOUT };
     let response = timeout(limit, send(config, request)).await.with_context(|| format!("no response within {limit:?}"))??;
     let status = response.status();
     let bytes = response.into_body().collect().await?.to_bytes();
@@ -116,7 +116,7 @@ pub async fn load(args: &ImageLoadArgs) -> Result<()> {
     let config = args.cluster.config().await?;
     let scratch = std::env::temp_dir().join(format!("trireme-image-{}", uuid::Uuid::new_v4()));
     let loading = async {
-        trireme_transport::certificates::create_private_folder(&scratch)?;
+        trireme_transport::certificates::create_private_dir(&scratch)?;
         let query = match &args.name {
             Some(name) => query_of("as", std::slice::from_ref(name)),
             None => query_of("name", &ImageStore::open(&scratch, "names")?.names_in(&args.file)?),
@@ -128,25 +128,25 @@ pub async fn load(args: &ImageLoadArgs) -> Result<()> {
         }
         ask_all(&config, Method::POST, &query, Some(if args.file.is_dir() { &packed } else { &args.file })).await
     };
-    let answers = loading.await.with_context(|| format!("cannot load {}", args.file.display()));
+    let responses = loading.await.with_context(|| format!("cannot load {}", args.file.display()));
     remove_tree(&scratch).with_context(|| format!("cannot delete {}", scratch.display()))?;
-    let answers = answers?;
+    let responses = responses?;
     let given_name = full_name(args);
-    for (image, nodes) in &answers.nodes_by_image {
+    for (image, nodes) in &responses.nodes_by_image {
         let name = given_name.as_ref().or_else(|| shown_names(&image.names).next()).map_or("the image", String::as_str);
         say!("{name} is on {} ({})", counted(nodes.len(), "node"), image.id);
     }
-    answers.finish()
+    responses.finish()
 }
 
 pub async fn list(args: &ImageListArgs) -> Result<()> {
-    let answers = ask_all(&args.cluster.config().await?, Method::GET, "", None).await?;
-    let images = answers.nodes_by_image.iter();
+    let responses = ask_all(&args.cluster.config().await?, Method::GET, "", None).await?;
+    let images = responses.nodes_by_image.iter();
     if args.output == OutputFormat::Json {
         let rows =
             images.map(|(it, nodes)| json!({ "id": it.id, "names": it.names, "sizeBytes": it.size_bytes, "nodes": nodes }));
         say!("{}", serde_json::to_string_pretty(&rows.collect::<Vec<_>>())?);
-        return answers.finish();
+        return responses.finish();
     }
     let mut table = Table::new();
     table.load_style(presets::NOTHING).set_header(["NAME", "ID", "SIZE", "NODES"]);
@@ -156,18 +156,18 @@ pub async fn list(args: &ImageListArgs) -> Result<()> {
         }
     }
     say!("{table}");
-    answers.finish()
+    responses.finish()
 }
 
 pub async fn remove(args: &ImageRemoveArgs) -> Result<()> {
     let config = args.cluster.config().await?;
     for name in &args.names {
-        let answers = ask_all(&config, Method::DELETE, &query_of("name", std::slice::from_ref(name)), None).await?;
-        let nodes: usize = answers.nodes_by_image.values().map(Vec::len).sum();
+        let responses = ask_all(&config, Method::DELETE, &query_of("name", std::slice::from_ref(name)), None).await?;
+        let nodes: usize = responses.nodes_by_image.values().map(Vec::len).sum();
         if nodes > 0 {
             say!("Removed {name} from {}.", counted(nodes, "node"));
         }
-        answers.finish()?;
+        responses.finish()?;
         ensure!(nodes > 0, "the nodes have no image {name}");
     }
     Ok(())

@@ -12,7 +12,7 @@ use trireme_transport::{
 
 /// The certificates of a master. New ones are put into use while it runs, see [`MasterCertificates::watched`].
 pub struct MasterCertificates {
-    /// The certificate of the cluster's authority, PEM.
+    /// The certificate of the cluster's CA, PEM.
     pub ca_pem: String,
     api_paths: TlsPaths,
     /// What clients of both APIs see.
@@ -25,7 +25,7 @@ pub struct MasterCertificates {
 
 impl MasterCertificates {
     pub fn load(pki_dir: &Path) -> Result<Self> {
-        let [api_paths, node_client_paths] = ["api", NODE_CLIENT].map(|name| TlsPaths::in_folder(pki_dir, name));
+        let [api_paths, node_client_paths] = ["api", NODE_CLIENT].map(|name| TlsPaths::in_dir(pki_dir, name));
         let peer = PeerCertificate::load(pki_dir)?;
         let api = LiveCertificate::load(&api_paths)?;
         let node_client = LiveCertificate::load(&node_client_paths)?;
@@ -64,7 +64,7 @@ pub struct PeerCertificate {
 
 impl PeerCertificate {
     pub fn load(pki_dir: &Path) -> Result<Self> {
-        let paths = TlsPaths::in_folder(pki_dir, "peer");
+        let paths = TlsPaths::in_dir(pki_dir, "peer");
         let ca_pem = trireme_text::read_file(&paths.ca).with_context(|| format!("cannot read {}", paths.ca.display()))?;
         Ok(Self { ca_pem, paths })
     }

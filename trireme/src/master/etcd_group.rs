@@ -49,9 +49,9 @@ impl EtcdGroup {
     /// Asks every member for its status, and leaves out those that do not answer.
     async fn fetch_statuses(&self, members: &[GroupMember]) -> Vec<MemberStatus> {
         let asked = members.iter().map(|member| timeout(STATUS_TIMEOUT, self.consensus.peer_status(member.member_id)));
-        let answers: Vec<MemberStatus> = join_all(asked).await.into_iter().flatten().flatten().collect();
+        let responses: Vec<MemberStatus> = join_all(asked).await.into_iter().flatten().flatten().collect();
         let mut descriptions = self.descriptions.lock();
-        for status in &answers {
+        for status in &responses {
             let description = Description {
                 name: status.name.clone(),
                 zone: status.zone.clone(),
@@ -60,7 +60,7 @@ impl EtcdGroup {
             };
             descriptions.insert(status.member_id, description);
         }
-        answers
+        responses
     }
 }
 
@@ -77,7 +77,7 @@ fn group_error(error: ConsensusError) -> GroupError {
                 GroupError::QuorumLost(refusal.to_string())
             }
             Refusal::InProgress => GroupError::InProgress,
-            Refusal::OtherFolder(_) | Refusal::TieBreaker(_) | Refusal::TooOld { .. } => GroupError::Failed(refusal.to_string()),
+            Refusal::OtherDir(_) | Refusal::TieBreaker(_) | Refusal::TooOld { .. } => GroupError::Failed(refusal.to_string()),
         },
         ConsensusError::NoLeader(reason) => GroupError::NoLeader(reason),
         other => GroupError::Failed(other.to_string()),

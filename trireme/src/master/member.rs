@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 use trireme_consensus::{
-    Commands, Consensus, Dialer, LOG_FOLDER, Limits, MasterConfig, Member, PeerTls, STATE_FOLDER, TcpDialer, Timing,
+    Commands, Consensus, Dialer, LOG_DIR, Limits, MasterConfig, Member, PeerTls, STATE_DIR, TcpDialer, Timing,
 };
 use trireme_machine::managed::ManagedMember;
 use trireme_primitives::{
@@ -20,7 +20,7 @@ use trireme_storage::{
     format::Purpose,
 };
 use trireme_system::spawn_blocking;
-use trireme_transport::{certificates::create_private_folder, tcp::Listener};
+use trireme_transport::{certificates::create_private_dir, tcp::Listener};
 use uuid::Uuid;
 
 use super::{
@@ -91,14 +91,14 @@ fn own_id(settings: &MasterSettings) -> MemberId {
 
 async fn start(settings: &MasterSettings, contact: Contact, resources: MemberResources) -> Result<Arc<Consensus>> {
     let Contact { listener, tls, client_urls, dialer } = contact;
-    create_private_folder(&settings.data_dir)?;
+    create_private_dir(&settings.data_dir)?;
     let initial_id = |name: &str| MemberId::of_initial_master(&settings.cluster_id, name);
     let initial_members = settings.initial_members.iter();
     let own = initial_members.clone().find(|member| member.name == settings.name);
     let own = own.with_context(|| format!("--initial-members does not name this master, {}", settings.name))?;
     let config = MasterConfig {
         member_id: own_id(settings),
-        new_folder_id: Uuid::new_v4().as_u64_pair().0,
+        new_dir_id: Uuid::new_v4().as_u64_pair().0,
         name: settings.name.clone(),
         zone: settings.zone.clone(),
         cluster_id: settings.cluster_id.clone(),
@@ -118,8 +118,8 @@ async fn start(settings: &MasterSettings, contact: Contact, resources: MemberRes
                 .collect(),
         },
         join: initial_members.map(|member| member.peer_address.clone()).collect(),
-        log_engine: open_engine(settings.data_dir.join(LOG_FOLDER), Purpose::Log, &resources.open_engine).await?,
-        state_engine: open_engine(settings.data_dir.join(STATE_FOLDER), Purpose::State, &resources.open_engine).await?,
+        log_engine: open_engine(settings.data_dir.join(LOG_DIR), Purpose::Log, &resources.open_engine).await?,
+        state_engine: open_engine(settings.data_dir.join(STATE_DIR), Purpose::State, &resources.open_engine).await?,
         commands: Commands::default(),
         timing: timing(settings),
         limits: limits(settings),
@@ -153,9 +153,9 @@ fn limits(settings: &MasterSettings) -> Limits {
 /// Opens an engine. On a full disk it waits for space.
 async fn open_engine(path: PathBuf, purpose: Purpose, open: &OpenEngine) -> Result<Arc<dyn Engine>> {
     loop {
-        let folder = path.clone();
+        let dir = path.clone();
         let open = open.clone();
-        match spawn_blocking(move || open(&folder, purpose)).await? {
+        match spawn_blocking(move || open(&dir, purpose)).await? {
             Err(EngineError::NoSpace) => error!(path = %path.display(), "no space left on the disk to open the store; retrying"),
             opened => return opened.with_context(|| format!("cannot open the store in {}", path.display())),
         }

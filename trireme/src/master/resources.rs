@@ -41,13 +41,13 @@ impl Resources {
     }
 }
 
-fn open_on_disk(folder: &Path, purpose: Purpose) -> Result<Arc<dyn Engine>, EngineError> {
+fn open_on_disk(dir: &Path, purpose: Purpose) -> Result<Arc<dyn Engine>, EngineError> {
     match purpose {
-        Purpose::State => Ok(Arc::new(RocksEngine::open(folder, RocksOptions::for_state())?)),
+        Purpose::State => Ok(Arc::new(RocksEngine::open(dir, RocksOptions::for_state())?)),
         // If this master does not become ready, the former binary takes its place again, and must be able to open the log.
-        Purpose::Log if trireme_machine::is_upgrade_pending() && segments::is_in_rocksdb(folder)? => {
-            Ok(Arc::new(RocksEngine::open(folder, RocksOptions::for_log())?))
+        Purpose::Log if trireme_machine::is_upgrade_pending() && segments::is_in_rocksdb(dir)? => {
+            Ok(Arc::new(RocksEngine::open(dir, RocksOptions::for_log())?))
         }
-        Purpose::Log => Ok(Arc::new(SegmentEngine::open(folder)?.with_room()?)),
+        Purpose::Log => Ok(Arc::new(SegmentEngine::open(dir)?.with_room()?)),
     }
 }

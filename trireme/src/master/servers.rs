@@ -178,7 +178,7 @@ impl Servers {
         });
     }
 
-    /// Puts new certificates into use. If the authority's key is on this machine, also renews them and signs requests.
+    /// Puts new certificates into use. If the CA's key is on this machine, also renews them and signs requests.
     pub fn update_certificates(&self, settings: &MasterSettings, certificates: &MasterCertificates, consensus: Arc<Consensus>) {
         if let Some(config) = signer::config(settings, consensus.clone())
             && is_enabled(&settings.disable, trireme_apiserver::SIGNER)
@@ -186,9 +186,8 @@ impl Servers {
             self.tasks.spawn(self.shutdown.clone().run_until_cancelled_owned(self.api_server.clone().sign_certificates(config)));
         }
         self.tasks.spawn(reload_changed(certificates.watched(consensus), self.shutdown.clone()));
-        if let Some(authority) = settings.authority_dir.clone() {
-            let renewing =
-                renew::renew_when_due(authority, settings.pki_dir.clone(), Arc::new(SystemClock), self.shutdown.clone());
+        if let Some(ca) = settings.authority_dir.clone() {
+            let renewing = renew::renew_when_due(ca, settings.pki_dir.clone(), Arc::new(SystemClock), self.shutdown.clone());
             self.tasks.spawn(renewing);
         }
     }
@@ -285,7 +284,7 @@ fn create_api_server(
     api_server
 }
 
-/// The answer of `/trireme/v1/status`.
+/// The response of `/trireme/v1/status`.
 #[derive(Serialize)]
 struct MasterStatus {
     #[serde(flatten)]

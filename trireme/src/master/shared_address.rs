@@ -1,8 +1,8 @@
 //! Decides which master answers at the address that all of them share.
 //!
-//! A key in the store names the holder. Only the leader takes the address, when there is no holder or the holder is silent. So the
-//! address stays where it is when the leadership moves, and a master that is cut off never takes it. The holder checks with a quorum
-//! every second that it still is, and its kernel drops the address if it does not.
+//! A key in the store names the holder. Only the leader takes the address, when there is no holder or the holder is silent. So
+//! the address stays where it is when the leadership moves, and a master that is cut off never takes it. The holder checks with a
+//! quorum every second that it still is, and its kernel drops the address if it does not.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -98,7 +98,7 @@ impl SharedAddressKeeper {
             return replace(consensus, claim, Operation::delete(KEY)).await;
         }
         // Followers probe too, so that a new leader knows at once whether the holder died with the old one.
-        let answers = async |holder| matches!(timeout(PROBE_TIMEOUT, consensus.peer_status(holder)).await, Ok(Ok(_)));
+        let responses = async |holder| matches!(timeout(PROBE_TIMEOUT, consensus.peer_status(holder)).await, Ok(Ok(_)));
         let heard_at = match (&*state, claim.holder) {
             (VirtualIpRole::Watching { claim: known, heard_at }, Some(holder)) if *known == claim && !answers(holder).await => {
                 *heard_at

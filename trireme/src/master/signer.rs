@@ -1,15 +1,15 @@
-//! What a master with the authority's key needs to sign CertificateSigningRequests.
+//! What a master with the CA's key needs to sign CertificateSigningRequests.
 
 use std::{path::Path, sync::Arc};
 
 use anyhow::{Context, Result, ensure};
 use trireme_apiserver::SignerConfig;
 use trireme_consensus::Consensus;
-use trireme_transport::certificates::{Authority, Certificate, Lifetime, Subject, TlsPaths};
+use trireme_transport::certificates::{Certificate, CertificateAuthority, Lifetime, Subject, TlsPaths};
 
 use crate::settings::MasterSettings;
 
-/// `None` without the authority's key.
+/// `None` without the CA's key.
 pub fn config(settings: &MasterSettings, consensus: Arc<Consensus>) -> Option<SignerConfig> {
     let authority_dir = settings.authority_dir.clone()?;
     let pki_dir = settings.pki_dir.clone();
@@ -20,11 +20,11 @@ pub fn config(settings: &MasterSettings, consensus: Arc<Consensus>) -> Option<Si
     })
 }
 
-fn load(authority_dir: &Path, pki_dir: &Path, consensus: &Consensus) -> Result<(Authority, Subject)> {
-    let authority = Authority::load(authority_dir)?;
-    let path = TlsPaths::in_folder(pki_dir, "api").certificate;
+fn load(authority_dir: &Path, pki_dir: &Path, consensus: &Consensus) -> Result<(CertificateAuthority, Subject)> {
+    let ca = CertificateAuthority::load(authority_dir)?;
+    let path = TlsPaths::in_dir(pki_dir, "api").certificate;
     let api = Certificate::parse(&trireme_text::read_file(&path).with_context(|| format!("cannot read {}", path.display()))?)?;
-    ensure!(api.is_signed_by(&Certificate::parse(authority.certificate())?), "--authority-dir belongs to another cluster");
+    ensure!(api.is_signed_by(&Certificate::parse(ca.certificate())?), "--authority-dir belongs to another cluster");
     let mut masters = api.subject;
     for member in consensus.status().members.into_iter().map(|listed| listed.member) {
         let host = member.address.rsplit_once(':').unwrap_or_default().0.trim_matches(['[', ']']);
@@ -34,5 +34,5 @@ fn load(authority_dir: &Path, pki_dir: &Path, consensus: &Consensus) -> Result<(
         }
         masters.dns_names.push(member.name);
     }
-    Ok((authority, masters))
+    Ok((ca, masters))
 }

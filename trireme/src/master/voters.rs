@@ -11,7 +11,7 @@ use trireme_consensus::{Consensus, GroupMember};
 use trireme_controllers::{Master, Masters};
 use trireme_machine::commands::token;
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub struct Voters {
@@ -37,7 +37,7 @@ impl Masters for Voters {
         let own = self.consensus.member_id();
         let master = |voter: GroupMember| Master {
             is_own: voter.member_id == own,
-            is_silent: self.consensus.is_silent(voter.member_id, ANSWER_TIMEOUT),
+            is_silent: self.consensus.is_silent(voter.member_id, RESPONSE_TIMEOUT),
             name: voter.member.name,
             zone: voter.member.zone,
         };
@@ -68,7 +68,7 @@ impl trireme_cloud::Masters for Voters {
                 return true;
             }
             // One that cannot take entries is no part of a quorum.
-            let status = timeout(ANSWER_TIMEOUT, consensus.peer_status(id)).await;
+            let status = timeout(RESPONSE_TIMEOUT, consensus.peer_status(id)).await;
             matches!(status, Ok(Ok(status)) if status.leader == Some(consensus.member_id()) && !status.no_space && !status.diverged)
         })
     }

@@ -14,7 +14,7 @@ use trireme_network::VETH_PREFIX;
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 const PROGRAMS: [&str; 2] = ["iptables", "ip6tables"];
 
-/// Queries and their answers. Neither are tracked, so the usual rule for established connections does not cover the answers.
+/// Queries and their responses. Neither are tracked, so the usual rule for established connections does not cover the responses.
 fn dns_rules() -> [(Hook, [String; 2]); 2] {
     let packets = |interface: &str, port: &str| {
         ["udp", "tcp"].map(|protocol| format!("{interface} {VETH_PREFIX}+ -p {protocol} -m {protocol} {port} 53"))

@@ -28,7 +28,7 @@ use crate::{
     threads,
 };
 
-pub fn folder(settings: &NodeSettings) -> PathBuf {
+pub fn dir(settings: &NodeSettings) -> PathBuf {
     settings.data_dir.join("gateway")
 }
 
@@ -42,14 +42,14 @@ pub async fn run(
     shutdown: &CancellationToken,
 ) {
     if !is_enabled(&settings.disable, GATEWAY_PART) {
-        if let Err(error) = node::remove(&folder(settings)).await {
+        if let Err(error) = node::remove(&dir(settings)).await {
             tracing::warn!(%error, "failed to stop the gateway");
         }
         return;
     }
     let config = GatewayConfig {
         node_name: settings.name.clone(),
-        folder: folder(settings),
+        dir: dir(settings),
         // This very program, also after an upgrade has replaced its file.
         command: vec!["/proc/self/exe".into(), SERVE.into()],
         writes_access_log: is_enabled(&settings.disable, GATEWAY_ACCESS_LOG),
@@ -62,8 +62,8 @@ pub async fn run(
 }
 
 /// Runs the proxy's process. Call it before any thread has started.
-pub fn serve(folder: &Path) -> Result<()> {
-    let prepared = Proxy::prepare(folder).with_context(|| format!("cannot start the gateway's proxy in {}", folder.display()))?;
+pub fn serve(dir: &Path) -> Result<()> {
+    let prepared = Proxy::prepare(dir).with_context(|| format!("cannot start the gateway's proxy in {}", dir.display()))?;
     let Some(proxy) = prepared else { return Ok(()) };
     // rustls would log a line for each odd handshake, which anybody can send.
     logging::start(&LogArgs { log_level: "info,rustls=off".to_owned(), ..LogArgs::to_stderr() })?;

@@ -3,7 +3,7 @@
 mod firewall;
 pub mod gateway;
 mod networking;
-pub mod node_folder;
+pub mod node_dir;
 mod power_off;
 mod runtime;
 
@@ -35,14 +35,14 @@ use trireme_nodeagent::{
     NodeAgentConfig,
     capacity::machine,
     config::{SelfFencingConfig, SizeLimits},
-    log::folders::LogFolders,
+    log::dirs::LogDirs,
     registry::provider::CredentialProvider,
     volume::mount_directories,
 };
 use trireme_placement::traffic::{AT_NODE_ADDRESS, ENFORCES_POLICIES, GATEWAY_PART, IN_POD_RANGE, POLICIES_PART, RUNS_GATEWAY};
 use trireme_primitives::clock::SystemClock;
 use trireme_transport::{
-    certificates::{TlsPaths, create_private_folder, renew},
+    certificates::{TlsPaths, create_private_dir, renew},
     dial,
     tls::{ClientCertificates, LiveCertificate, reload_changed},
 };
@@ -71,7 +71,7 @@ pub async fn run(mut settings: NodeSettings, stop: CancellationToken) -> Result<
     if settings.managed && shutdown.run_until_cancelled(managed::wait_for_address(settings.address)).await.is_none() {
         return Ok(());
     }
-    let paths = TlsPaths::in_folder(&settings.pki_dir, "node");
+    let paths = TlsPaths::in_dir(&settings.pki_dir, "node");
     let certificate = LiveCertificate::load(&paths)?;
     let serving_tls = certificate.server(ClientCertificates::Optional)?;
     let client_tls = certificate.client()?;
@@ -93,7 +93,7 @@ pub async fn run(mut settings: NodeSettings, stop: CancellationToken) -> Result<
     config.self_fencing = self_fencing_config(&settings, &informers, client_tls.clone());
     config.annotations.insert(ENCRYPTION_KEY.to_owned(), encryption_key.map(ToString::to_string));
     config.credential_providers = credential_providers(&settings)?.into();
-    config.pull_records = Some(runtime::image_folder(&settings).join("pull-records"));
+    config.pull_records = Some(runtime::image_dir(&settings).join("pull-records"));
     if settings.managed {
         config.more_routes = changes::server::routes(shutdown.clone())?;
     }
@@ -150,18 +150,18 @@ async fn serve_machine(settings: &NodeSettings, informers: &Informers, network: 
     tokio::join!(managed::follow_address(settings.address), registering, tunnelling);
 }
 
-/// Opens the runtime that this node's data folder belongs to. A new folder becomes this node's.
+/// Opens the runtime that this node's data directory belongs to. A new directory becomes this node's.
 async fn open_runtime(settings: &NodeSettings) -> Result<OpenRuntime> {
     let NodeSettings { data_dir, name, .. } = settings;
-    create_private_folder(data_dir)?;
+    create_private_dir(data_dir)?;
     let cluster = owner(settings)?.cluster;
-    let found = node_folder::check(data_dir, &cluster, name)?;
-    let choice = node_folder::resolve_runtime(data_dir, found.as_ref(), settings.runtime)?;
+    let found = node_dir::check(data_dir, &cluster, name)?;
+    let choice = node_dir::resolve_runtime(data_dir, found.as_ref(), settings.runtime)?;
     let opened = runtime::open(settings, choice).await?;
     if found.is_none() {
-        node_folder::claim(data_dir, &cluster, name, opened.choice)?;
+        node_dir::claim(data_dir, &cluster, name, opened.choice)?;
     }
-    node_folder::record_key(data_dir, &runtime::authority(settings)?)?;
+    node_dir::record_key(data_dir, &runtime::ca(settings)?)?;
     Ok(opened)
 }
 
@@ -175,7 +175,7 @@ pub fn agent_config(settings: &NodeSettings, serving_tls: ServerConfig) -> NodeA
     // Only on the node's own address, because several agents may share a machine.
     config.listen = SocketAddr::new(settings.address, settings.port);
     config.serving_tls = Some(Arc::new(serving_tls));
-    config.data_dir = Some(agent_folder(settings));
+    config.data_dir = Some(agent_dir(settings));
     if !is_enabled(&settings.disable, VOLUME_SIZE_LIMITS) {
         config.volume_size_limits = SizeLimits::Disabled;
     }
@@ -208,10 +208,10 @@ fn credential_providers(settings: &NodeSettings) -> Result<Vec<CredentialProvide
     CredentialProvider::load_all(configuration, programs).map_err(anyhow::Error::msg).context("invalid credential providers")
 }
 
-/// Renews the node's certificate if the authority's key is on this machine, or the machine has joined with a token.
+/// Renews the node's certificate if the CA's key is on this machine, or the machine has joined with a token.
 async fn renew_certificate(settings: &NodeSettings, shutdown: CancellationToken) {
-    if let Some(authority) = settings.authority_dir.clone() {
-        renew::renew_when_due(authority, settings.pki_dir.clone(), Arc::new(SystemClock), shutdown).await;
+    if let Some(ca) = settings.authority_dir.clone() {
+        renew::renew_when_due(ca, settings.pki_dir.clone(), Arc::new(SystemClock), shutdown).await;
     } else if settings.managed {
         shutdown.run_until_cancelled(renewal::renew_when_due()).await;
     }
@@ -219,8 +219,8 @@ async fn renew_certificate(settings: &NodeSettings, shutdown: CancellationToken)
 
 /// Stops every pod of this node, removes what the node has set in the kernel for them, and unmounts their volumes.
 pub async fn stop_pods(settings: &NodeSettings) -> Result<()> {
-    let found = node_folder::check(&settings.data_dir, &owner(settings)?.cluster, &settings.name)?;
-    if let Some(choice @ (RuntimeChoice::Embedded | RuntimeChoice::Cri)) = found.map(|folder| folder.runtime) {
+    let found = node_dir::check(&settings.data_dir, &owner(settings)?.cluster, &settings.name)?;
+    if let Some(choice @ (RuntimeChoice::Embedded | RuntimeChoice::Cri)) = found.map(|dir| dir.runtime) {
         let OpenRuntime { runtime, network, .. } = runtime::open(settings, choice).await?;
         for sandbox in runtime.list_sandboxes().await? {
             runtime.stop_sandbox(&sandbox.id).await?;
@@ -228,19 +228,19 @@ pub async fn stop_pods(settings: &NodeSettings) -> Result<()> {
         }
         networking::remove(settings, network).await?;
     }
-    for folder in mount_directories(&agent_folder(settings)).iter().filter(|folder| folder.exists()) {
-        // Mounted volumes would keep the data folder from being deleted.
-        unmount_under(&folder.canonicalize()?).context("the pods' volumes cannot be unmounted")?;
+    for dir in mount_directories(&agent_dir(settings)).iter().filter(|dir| dir.exists()) {
+        // Mounted volumes would keep the data directory from being deleted.
+        unmount_under(&dir.canonicalize()?).context("the pods' volumes cannot be unmounted")?;
     }
     if settings.managed {
-        // They are outside the data folder.
-        let logs = LogFolders::new(&agent_folder(settings), settings.eviction.machine());
+        // They are outside the data directory.
+        let logs = LogDirs::new(&agent_dir(settings), settings.eviction.machine());
         logs.remove_all().context("cannot delete the pods' logs")?;
     }
     Ok(())
 }
 
 /// Where the agent keeps the volumes and logs of pods.
-fn agent_folder(settings: &NodeSettings) -> PathBuf {
+fn agent_dir(settings: &NodeSettings) -> PathBuf {
     settings.data_dir.join("pods")
 }

@@ -158,8 +158,8 @@ async fn probe(config: ReachabilityConfig, informers: &Informers, client: Client
     reachability::run(config, &socket, informers, client, Arc::new(SystemClock), avoid).await;
 }
 
-/// This node's master may be in a lost zone: the node's own zone has none, or that one was restarted. The leader needs this node's
-/// report to replace the pods of that zone.
+/// This node's master may be in a lost zone: the node's own zone has none, or that one was restarted. The leader needs this
+/// node's report to replace the pods of that zone.
 pub async fn leave_lost_masters(masters: &Masters, mut avoided: AvoidedReceiver) {
     while avoided.changed().await.is_ok() {
         let is_any_silent = !avoided.borrow_and_update().silent.names.is_empty();
@@ -176,7 +176,7 @@ fn probe_config(settings: &NodeSettings) -> ReachabilityConfig {
 
 /// Removes what these parts have set in the kernel. It stays when an agent stops, so that traffic goes on.
 pub async fn remove(settings: &NodeSettings, network: Option<Arc<NodeNetwork>>) -> Result<(), NetworkError> {
-    trireme_gateway::node::remove(&gateway::folder(settings)).await?;
+    trireme_gateway::node::remove(&gateway::dir(settings)).await?;
     policy::remove_rules().await?;
     services::remove_rules().await?;
     reachability::remove_crossing_rules().await?;

@@ -15,8 +15,8 @@ use trireme_nodeagent::config::ShutdownGrace;
 use crate::settings::NodeSettings;
 
 const SYSTEMD_TIMEOUT: Duration = Duration::from_secs(5);
-/// An agent that stops ends its self-fencing. If the pods outlived it, they would stay with a machine that is then off. Storage drivers
-/// are critical pods, and need the last part to unmount the volumes.
+/// An agent that stops ends its self-fencing. If the pods outlived it, they would stay with a machine that is then off. Storage
+/// drivers are critical pods, and need the last part to unmount the volumes.
 const SELF_FENCING_GRACE: ShutdownGrace =
     ShutdownGrace { total: Duration::from_secs(30), critical_pods: Duration::from_secs(10) };
 
@@ -57,5 +57,5 @@ pub fn watch(stop: CancellationToken, grace: ShutdownGrace) -> Result<Stops> {
 /// In doubt it is not, as stopped pods do not come back.
 async fn is_system_stopping() -> bool {
     let asking = Command::new("systemctl").arg("is-system-running").kill_on_drop(true).output();
-    matches!(timeout(SYSTEMD_TIMEOUT, asking).await, Ok(Ok(answer)) if answer.stdout.trim_ascii() == b"stopping")
+    matches!(timeout(SYSTEMD_TIMEOUT, asking).await, Ok(Ok(response)) if response.stdout.trim_ascii() == b"stopping")
 }

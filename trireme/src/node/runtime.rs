@@ -25,7 +25,7 @@ use trireme_network::{CniConfig, CniNetwork, Nat, NetworkConfig, NodeNetwork, en
 use trireme_primitives::clock::SystemClock;
 use trireme_transport::certificates::TlsPaths;
 
-use super::node_folder::cluster_id;
+use super::node_dir::cluster_id;
 use crate::settings::NodeSettings;
 
 /// How long the socket of a runtime may take to answer when the runtime is chosen automatically.
@@ -72,12 +72,12 @@ pub async fn open(settings: &NodeSettings, choice: RuntimeChoice) -> Result<Open
 
 /// Who owns this node's containers on a socket that nodes share.
 pub fn owner(settings: &NodeSettings) -> Result<Owner> {
-    Ok(Owner { cluster: cluster_id(&settings.data_dir, &authority(settings)?)?, node: settings.name.clone() })
+    Ok(Owner { cluster: cluster_id(&settings.data_dir, &ca(settings)?)?, node: settings.name.clone() })
 }
 
-/// The certificate of the cluster's authority, PEM.
-pub fn authority(settings: &NodeSettings) -> Result<String> {
-    let ca = TlsPaths::in_folder(&settings.pki_dir, "node").ca;
+/// The certificate of the cluster's CA, PEM.
+pub fn ca(settings: &NodeSettings) -> Result<String> {
+    let ca = TlsPaths::in_dir(&settings.pki_dir, "node").ca;
     trireme_text::read_file(&ca).with_context(|| format!("cannot read {}", ca.display()))
 }
 
@@ -95,11 +95,11 @@ async fn probe_cri(settings: &NodeSettings) -> Result<CriRuntime> {
 
 async fn open_embedded(settings: &NodeSettings) -> Result<OpenRuntime> {
     let program = std::env::current_exe().context("this program's own path is not known")?;
-    let folder = settings.data_dir.join("runtime");
-    let OpenNetwork { pods, built_in } = open_network(settings, &folder, &program).context("the pod network cannot be set up")?;
+    let dir = settings.data_dir.join("runtime");
+    let OpenNetwork { pods, built_in } = open_network(settings, &dir, &program).context("the pod network cannot be set up")?;
     let runtime = EmbeddedRuntime::open(EmbeddedConfig {
-        data_dir: folder,
-        image_store: image_folder(settings),
+        data_dir: dir,
+        image_store: image_dir(settings),
         node_name: settings.name.clone(),
         cgroup_root: cgroup_root(&settings.data_dir, &settings.name),
         shim_command: vec![program.into(), SHIM.into()],
@@ -120,13 +120,13 @@ struct OpenNetwork {
 }
 
 /// Opens the network of the operator's CNI plugins, or the built-in one.
-fn open_network(settings: &NodeSettings, folder: &Path, program: &Path) -> Result<OpenNetwork> {
+fn open_network(settings: &NodeSettings, dir: &Path, program: &Path) -> Result<OpenNetwork> {
     if let Some(configurations) = &settings.cni_conf_dir {
-        info!(folder = %configurations.display(), "CNI plugins connect the pods");
-        let network = CniNetwork::open(CniConfig::new(configurations.clone(), folder.join("cni")))?;
+        info!(dir = %configurations.display(), "CNI plugins connect the pods");
+        let network = CniNetwork::open(CniConfig::new(configurations.clone(), dir.join("cni")))?;
         return Ok(OpenNetwork { pods: Arc::new(network), built_in: None });
     }
-    let mut config = NetworkConfig::new(folder.join("network"), settings.address);
+    let mut config = NetworkConfig::new(dir.join("network"), settings.address);
     config.encryption = settings.encrypt_pods.then(|| vec![program.into(), ENCRYPT.into()]);
     config.nat = match (settings.nat_traversal, settings.tunnel) {
         (false, _) => Nat::Nowhere,
@@ -146,7 +146,7 @@ fn open_hollow() -> OpenRuntime {
 fn registries(settings: &NodeSettings) -> RegistryOptions {
     let mut options = RegistryOptions {
         insecure: settings.insecure_registries.clone(),
-        config_folders: settings.registry_config_dirs.clone(),
+        config_dirs: settings.registry_config_dirs.clone(),
         proxies: Proxies::from_environment(),
         network_namespace: settings.pull_network_namespace.clone(),
         ..RegistryOptions::default()
@@ -157,6 +157,6 @@ fn registries(settings: &NodeSettings) -> RegistryOptions {
     options
 }
 
-pub fn image_folder(settings: &NodeSettings) -> PathBuf {
+pub fn image_dir(settings: &NodeSettings) -> PathBuf {
     settings.image_dir.clone().unwrap_or_else(|| settings.data_dir.join("images"))
 }

@@ -135,11 +135,11 @@ impl OidcSettings {
             if self.oidc_signing_algs.is_empty() { vec!["RS256".to_owned()] } else { self.oidc_signing_algs.clone() };
         let without_file = AuthenticationFile::of_issuer(item.clone(), &algorithms).map_err(Error::msg)?;
         let Some(path) = &self.oidc_ca_file else { return Ok(Some(WatchedFile::fixed(without_file))) };
-        let trusting = move |authority: &str| {
-            if authority.is_empty() {
+        let trusting = move |ca: &str| {
+            if ca.is_empty() {
                 return Err("the file is empty".to_owned());
             }
-            item["issuer"]["certificateAuthority"] = authority.into();
+            item["issuer"]["certificateAuthority"] = ca.into();
             AuthenticationFile::of_issuer(item.clone(), &algorithms)
         };
         Ok(Some(files.load(path, trusting)?))

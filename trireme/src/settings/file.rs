@@ -180,8 +180,8 @@ mod tests {
     }
 
     fn parse_as<S: clap::Args>(file: &str, flags: &[&str]) -> Result<S> {
-        let folder = tempfile::tempdir()?;
-        let path = folder.path().join("master.yaml");
+        let dir = tempfile::tempdir()?;
+        let path = dir.path().join("master.yaml");
         std::fs::write(&path, file)?;
         let mut arguments: Vec<OsString> = vec!["probe".into(), "--config".into(), path.into()];
         arguments.extend(flags.iter().map(OsString::from));

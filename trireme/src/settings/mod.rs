@@ -24,7 +24,7 @@ use jiff::SignedDuration;
 use serde::Serialize;
 use trireme_containers::{
     choice::{CONTAINERD_SOCKET, RuntimeChoice},
-    image::CONFIG_FOLDERS,
+    image::CONFIG_DIRS,
 };
 use trireme_controllers::address_pool::PoolRange;
 use trireme_kinds::{features::FeatureGates, runtime_config::RuntimeConfig};
@@ -90,8 +90,8 @@ pub struct MasterSettings {
     /// The hexadecimal id that `member add` printed. Only for a master that joins a running cluster.
     #[arg(long, env = "TRIREME_MEMBER_ID", value_name = "ID")]
     pub member_id: Option<MemberId>,
-    /// Run a tie-breaker: a member of the Raft group that stores the data and votes, but serves no API and does not stay the leader.
-    /// It needs only `ca.crt` and `peer.crt` with its key.
+    /// Run a tie-breaker: a member of the Raft group that stores the data and votes, but serves no API and does not stay the
+    /// leader. It needs only `ca.crt` and `peer.crt` with its key.
     #[arg(long, env = "TRIREME_TIE_BREAKER")]
     pub tie_breaker: bool,
     /// The CIDR of Services. For dual-stack, give an IPv4 and an IPv6 range, such as `10.96.0.0/12,fd00:10:96::/112`.
@@ -105,7 +105,8 @@ pub struct MasterSettings {
     #[arg(long, env = "TRIREME_POD_CIDR", value_name = "CIDR", default_value = "10.244.0.0/16")]
     pub pod_cidr: String,
     /// The IP addresses for Services of type LoadBalancer: CIDRs or ranges such as `192.0.2.10-192.0.2.20`, separated by commas.
-    /// Write `POOL=RANGE` for a named pool. Nothing else may use them. One node announces each address [default: such Services wait for another controller].
+    /// Write `POOL=RANGE` for a named pool. Nothing else may use them. One node announces each address [default: such Services
+    /// wait for another controller].
     #[arg(long, env = "TRIREME_LOAD_BALANCER_POOL", value_name = "RANGES", value_delimiter = ',')]
     pub load_balancer_pool: Vec<PoolRange>,
     /// Create the StorageClass `standard` if the cluster has no default class. Its volumes are directories on the nodes.
@@ -242,7 +243,7 @@ pub struct NodeSettings {
     pub registry_mirrors: Vec<(String, String)>,
     /// Directories with a subdirectory for each registry, as containerd and Docker use them: `hosts.toml`, CA certificates and
     /// client certificates.
-    #[arg(long, env = "TRIREME_REGISTRY_CONFIG_DIRS", value_name = "DIRS", value_delimiter = ',', default_values = CONFIG_FOLDERS)]
+    #[arg(long, env = "TRIREME_REGISTRY_CONFIG_DIRS", value_name = "DIRS", value_delimiter = ',', default_values = CONFIG_DIRS)]
     pub registry_config_dirs: Vec<PathBuf>,
     /// The network namespace in which the embedded runtime pulls images, such as `/run/netns/NAME` [default: the node's
     /// namespace].
@@ -263,8 +264,8 @@ pub struct NodeSettings {
     /// Let pod traffic cross NAT between nodes, through WireGuard. Must be the same on every node.
     #[arg(long, env = "TRIREME_NAT_TRAVERSAL", requires = "encrypt_pods")]
     pub nat_traversal: bool,
-    /// Keep connections open to the masters, through which they reach this node behind NAT or a firewall. `trireme join` sets this
-    /// when it is needed.
+    /// Keep connections open to the masters, through which they reach this node behind NAT or a firewall. `trireme join` sets
+    /// this when it is needed.
     #[arg(long, env = "TRIREME_TUNNEL", requires = "managed")]
     pub tunnel: bool,
     /// Labels of the Node, as `key=value`, separated by commas. Kubernetes' own labels are allowed only if a kubelet may set
@@ -286,8 +287,8 @@ pub struct NodeSettings {
     /// Resources reserved for the operating system and other programs, such as `cpu=500m,memory=1Gi`.
     #[arg(long, env = "TRIREME_SYSTEM_RESERVED", value_name = "AMOUNTS")]
     pub system_reserved: Option<ResourceAmounts>,
-    /// How long pods may take to stop when the machine shuts down, such as `30s` [default: `30s` with `--self-fencing`, otherwise no
-    /// graceful node shutdown].
+    /// How long pods may take to stop when the machine shuts down, such as `30s` [default: `30s` with `--self-fencing`, otherwise
+    /// no graceful node shutdown].
     #[arg(long, env = "TRIREME_SHUTDOWN_GRACE_PERIOD", value_name = "DURATION", value_parser = duration_flag::parse)]
     pub shutdown_grace_period: Option<SignedDuration>,
     /// The final part of the shutdown grace period, which is reserved for critical pods. With `--self-fencing` and neither
@@ -295,8 +296,8 @@ pub struct NodeSettings {
     #[arg(long, env = "TRIREME_SHUTDOWN_GRACE_PERIOD_CRITICAL_PODS", value_name = "DURATION",
           value_parser = duration_flag::parse)]
     pub shutdown_grace_period_critical_pods: Option<SignedDuration>,
-    /// Stop the pods with state when this node is cut off, so that they can start elsewhere. The value is the watchdog that resets the
-    /// machine if that fails, such as `/dev/watchdog`. Use `without-watchdog` only to try it out.
+    /// Stop the pods with state when this node is cut off, so that they can start elsewhere. The value is the watchdog that
+    /// resets the machine if that fails, such as `/dev/watchdog`. Use `without-watchdog` only to try it out.
     #[arg(long, env = "TRIREME_SELF_FENCING", value_name = "DEVICE")]
     pub self_fencing: Option<PathBuf>,
     #[command(flatten)]

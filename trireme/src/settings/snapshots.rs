@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 use jiff::SignedDuration;
 use serde::Serialize;
-use trireme_machine::snapshots::{Metrics, Place, S3Settings, Schedule};
+use trireme_machine::snapshots::{Metrics, S3Settings, Schedule, SnapshotLocation};
 use trireme_output::MAX_DURATION_SECONDS;
 
 use super::{duration_flag, path_flag::absolute};
@@ -55,7 +55,7 @@ impl SnapshotSettings {
             credentials_file: self.snapshot_s3_credentials.clone(),
         };
         Ok(Some(Schedule {
-            place: Place::parse(to, s3).with_context(|| format!("--snapshot-to {to}"))?,
+            place: SnapshotLocation::parse(to, s3).with_context(|| format!("--snapshot-to {to}"))?,
             interval: self.snapshot_interval.unwrap_or(DEFAULT_INTERVAL),
             keep: self.snapshot_keep.unwrap_or(DEFAULT_KEEP).into(),
             cluster_id: cluster_id.to_owned(),

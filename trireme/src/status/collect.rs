@@ -25,7 +25,7 @@ use trireme_transport::{certificates, tls};
 
 use super::report::{MasterStatus, Member, NodeStatus, Status};
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 const INVENTORY_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) async fn local(layout: &Layout, spec: &ClusterSpec) -> Result<Status> {
@@ -37,7 +37,7 @@ pub(super) async fn local(layout: &Layout, spec: &ClusterSpec) -> Result<Status>
     let admin = certificates::admin_paths(&layout.pki());
     let probing = Arc::new(tls::client(&admin)?);
     let members = join_all(spec.masters.iter().map(|master| fetch_member(master.api, &probing))).await;
-    // A master that is paused or without power would use up the time for the answer.
+    // A master that is paused or without power would use up the time for the response.
     let answering = spec.masters.iter().zip(&members).filter(|(_, member)| member.is_some());
     let client = client::connect(answering.map(|(master, _)| master.api.to_string()).collect(), tls::client(&admin)?).ok();
     let (nodes, zones) = tokio::join!(fetch_all::<Node>(client.clone()), fetch_all::<Zone>(client));
@@ -70,7 +70,7 @@ pub(super) async fn real() -> Result<Status> {
         if !own.role.has_node() {
             return Ok(status);
         }
-        let found = timeout(ANSWER_TIMEOUT, Api::<Node>::all(readiness::node_client()?).get(&own.name)).await;
+        let found = timeout(RESPONSE_TIMEOUT, Api::<Node>::all(readiness::node_client()?).get(&own.name)).await;
         let ready = ready_conditions(found.ok().and_then(Result::ok).as_slice()).remove(&own.name);
         let state = if Service::Node.is_running().await { ProcessState::Running } else { ProcessState::Stopped };
         status.nodes.push(NodeStatus { name: own.name, zone: own.zone, state: Some(state), pid: None, ready });
@@ -126,7 +126,7 @@ async fn fetch_processes(layout: &Layout, spec: &ClusterSpec) -> Result<Vec<Proc
 }
 
 async fn fetch_member(api: SocketAddr, tls: &Arc<ClientConfig>) -> Option<Member> {
-    let (_, body) = probe::get(api, tls, "/trireme/v1/status", ANSWER_TIMEOUT).await.ok()?;
+    let (_, body) = probe::get(api, tls, "/trireme/v1/status", RESPONSE_TIMEOUT).await.ok()?;
     let status: Value = serde_json::from_slice(&body).ok()?;
     let number = |field: &str| status[field].as_u64();
     let members = status["members"].as_array().into_iter().flatten();
@@ -149,7 +149,7 @@ async fn fetch_member(api: SocketAddr, tls: &Arc<ClientConfig>) -> Option<Member
 /// Empty if the API does not answer.
 async fn fetch_all<K: Watched>(client: Option<Client>) -> Vec<K> {
     let Some(client) = client else { return Vec::new() };
-    let listed = timeout(ANSWER_TIMEOUT, Api::<K>::all(client).list(&ListParams::default())).await;
+    let listed = timeout(RESPONSE_TIMEOUT, Api::<K>::all(client).list(&ListParams::default())).await;
     listed.ok().and_then(Result::ok).map(|list| list.items).unwrap_or_default()
 }
 

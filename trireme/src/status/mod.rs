@@ -18,8 +18,8 @@ use trireme_transport::{
 use crate::cli::StatusArgs;
 
 pub async fn run(args: StatusArgs) -> Result<()> {
-    let is_real = installed::is_meant(&args.folder);
-    let layout = Layout::find(args.folder.data_dir.as_deref())?;
+    let is_real = installed::is_meant(&args.dir);
+    let layout = Layout::find(args.dir.data_dir.as_deref())?;
     if args.etcdctl_env {
         let text = if is_real {
             let admin = installed::admin_paths()?;
@@ -88,7 +88,7 @@ mod tests {
             node_capacity: None,
         };
         let spec = ClusterSpec::new(&options, "0123456789".into(), 0);
-        let folder = Path::new("/a folder/it's");
+        let dir = Path::new("/a folder/it's");
         let expected = concat!(
             "export ETCDCTL_API=3\n",
             "export ETCDCTL_ENDPOINTS=https://127.0.0.1:6744,https://127.0.0.1:6745\n",
@@ -96,6 +96,6 @@ mod tests {
             "export ETCDCTL_CERT='/a folder/it'\\''s/admin.crt'\n",
             "export ETCDCTL_KEY='/a folder/it'\\''s/admin.key'\n",
         );
-        assert_eq!(etcdctl_env(etcd_addresses(&spec), &certificates::admin_paths(folder)), expected);
+        assert_eq!(etcdctl_env(etcd_addresses(&spec), &certificates::admin_paths(dir)), expected);
     }
 }

@@ -15,7 +15,7 @@ const DIGEST_DIGITS: usize = 8;
 pub(super) fn print(status: &Status) {
     let number = |value: Option<u64>| value.map_or("-".to_owned(), |value| value.to_string());
     let pid = |pid: Option<i32>| pid.map_or("-".to_owned(), |pid| pid.to_string());
-    let state = |state: Option<ProcessState>| state.map_or("no answer".to_owned(), |state| format!("{state:?}").to_lowercase());
+    let state = |state: Option<ProcessState>| state.map_or("no response".to_owned(), |state| format!("{state:?}").to_lowercase());
     let mut masters = table(["MASTER", "ID", "ZONE", "STATE", "ROLE", "TERM", "LAST LOG", "COMMITTED", "APPLIED", "API", "PID"]);
     for master in &status.masters {
         let member = master.member.as_ref();

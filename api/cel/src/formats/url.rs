@@ -20,12 +20,12 @@ fn is_unreserved_or(byte: u8, others: &str) -> bool {
 }
 
 fn unescape(text: &str) -> Result<Vec<u8>, String> {
-    let mut pieces = text.split('%');
-    let mut bytes = Vec::from(pieces.next().unwrap_or_default());
-    for piece in pieces {
-        let code = piece.get(..2).filter(|code| !code.starts_with('+')).and_then(|code| u8::from_str_radix(code, 16).ok());
-        bytes.push(code.ok_or_else(|| format!("invalid URL escape \"%{piece:.2}\""))?);
-        bytes.extend(piece.bytes().skip(2));
+    let mut parts = text.split('%');
+    let mut bytes = Vec::from(parts.next().unwrap_or_default());
+    for part in parts {
+        let code = part.get(..2).filter(|code| !code.starts_with('+')).and_then(|code| u8::from_str_radix(code, 16).ok());
+        bytes.push(code.ok_or_else(|| format!("invalid URL escape \"%{part:.2}\""))?);
+        bytes.extend(part.bytes().skip(2));
     }
     Ok(bytes)
 }
@@ -57,7 +57,7 @@ fn parse_host(scheme: &str, authority: &str) -> Result<String, String> {
     if let Some(byte) = host.bytes().find(|b| b.is_ascii() && !is_unreserved_or(*b, "!$&'()*+,;=:[]<>\"%")) {
         return Err(format!("invalid character {} in host name", quote(&char::from(byte).to_string())));
     }
-    if let Some(ascii) = host.split('%').skip(1).find(|piece| *piece < "8" && !piece.starts_with("25")) {
+    if let Some(ascii) = host.split('%').skip(1).find(|part| *part < "8" && !part.starts_with("25")) {
         return Err(format!("invalid URL escape \"%{ascii:.2}\""));
     }
     if !user.bytes().all(|b| is_unreserved_or(b, "!$&'()*+,;=:%@")) {

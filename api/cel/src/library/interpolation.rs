@@ -27,7 +27,7 @@ const VERBS: [(&str, &str, &str); 7] = [
     ("o", "int uint", "octal clause can only be used on integers"),
 ];
 
-pub(crate) enum Piece<'t> {
+pub(crate) enum FormatPart<'t> {
     Text(&'t str),
     Clause(Clause),
 }
@@ -36,41 +36,41 @@ pub(crate) struct Clause {
     verb: char,
     precision: usize,
     types: &'static str,
-    complaint: &'static str,
+    problem: &'static str,
 }
 
 /// Ends after the first error.
-pub(crate) fn pieces(mut template: &str) -> impl Iterator<Item = Result<Piece<'_>, String>> {
+pub(crate) fn parts(mut template: &str) -> impl Iterator<Item = Result<FormatPart<'_>, String>> {
     std::iter::from_fn(move || {
         let text = std::mem::take(&mut template);
         let next = match text.as_bytes() {
             [] => return None,
             [b'%'] => Err("unexpected end of string".into()),
-            [b'%', b'%', ..] => Ok((Piece::Text("%"), &text[2..])),
+            [b'%', b'%', ..] => Ok((FormatPart::Text("%"), &text[2..])),
             [b'%', ..] => clause(&text[1..]).map_err(|why| format!("could not parse formatting clause: {why}")),
             _ => {
                 let (plain, rest) = text.split_at(text.find('%').unwrap_or(text.len()));
-                Ok((Piece::Text(plain), rest))
+                Ok((FormatPart::Text(plain), rest))
             }
         };
-        Some(next.map(|(piece, rest)| {
+        Some(next.map(|(part, rest)| {
             template = rest;
-            piece
+            part
         }))
     })
 }
 
-fn clause(text: &str) -> Result<(Piece<'_>, &str), String> {
+fn clause(text: &str) -> Result<(FormatPart<'_>, &str), String> {
     let (digits, rest) =
         text.strip_prefix('.').map_or(("6", text), |rest| rest.split_at(rest.bytes().take_while(u8::is_ascii_digit).count()));
     let verb = rest.chars().next().ok_or("error while parsing precision: could not find end of precision specifier")?;
     let precision: u8 =
         digits.parse().map_err(|_| "error while parsing precision: error while converting precision to integer")?;
-    let (_, types, complaint) = VERBS
+    let (_, types, problem) = VERBS
         .iter()
         .find(|(letters, ..)| letters.contains(verb))
         .ok_or_else(|| format!("unrecognized formatting clause \"{verb}\""))?;
-    Ok((Piece::Clause(Clause { verb, precision: precision.into(), types, complaint }), &rest[1..]))
+    Ok((FormatPart::Clause(Clause { verb, precision: precision.into(), types, problem }), &rest[1..]))
 }
 
 impl Clause {
@@ -83,7 +83,7 @@ impl Clause {
     }
 
     fn refusal(&self, type_name: &str) -> String {
-        format!("error during formatting: {}, was given {type_name}", self.complaint)
+        format!("error during formatting: {}, was given {type_name}", self.problem)
     }
 
     fn apply(&self, value: &Value, meter: &Meter) -> Evaluated<String> {
@@ -164,10 +164,10 @@ fn format<'a>(call: &Call<'_, 'a>) -> Evaluated<Value<'a>> {
     let list = call.list(1)?;
     let mut arguments = list.items(call.meter);
     let mut text = String::new();
-    for piece in pieces(call.text(0)?) {
-        match piece.map_err(failed)? {
-            Piece::Text(plain) => text += plain,
-            Piece::Clause(clause) => {
+    for part in parts(call.text(0)?) {
+        match part.map_err(failed)? {
+            FormatPart::Text(plain) => text += plain,
+            FormatPart::Clause(clause) => {
                 let argument = arguments.next().ok_or_else(|| failed(format!("index {} out of range", list.len())))??;
                 text += &clause.apply(&argument, call.meter)?;
             }

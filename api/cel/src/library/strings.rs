@@ -85,8 +85,8 @@ fn split<'a>(call: &Call<'_, 'a>) -> Evaluated<Value<'a>> {
     let text = call.text(0)?;
     let limit = call.limit(2);
     match call.text(1)? {
-        // Rust adds an empty piece at both ends.
-        "" => Value::strings(text.splitn(limit.saturating_add(1), "").skip(1).filter(|piece| !piece.is_empty()), call.meter),
+        // Rust adds an empty part at both ends.
+        "" => Value::strings(text.splitn(limit.saturating_add(1), "").skip(1).filter(|part| !part.is_empty()), call.meter),
         separator => Value::strings(text.splitn(limit, separator), call.meter),
     }
 }

@@ -78,7 +78,7 @@ fn exploding_evaluations_are_stopped() {
 
 #[test]
 fn huge_patterns_are_refused() {
-    for piece in ["(", "[", "[[:", "a", "{1", r"\pL{1000}", r"(?i)[\x00-\x{10FFFF}]", "(?i)"] {
-        assert!(check_pattern(&piece.repeat(400_001)).is_err(), "{piece}");
+    for part in ["(", "[", "[[:", "a", "{1", r"\pL{1000}", r"(?i)[\x00-\x{10FFFF}]", "(?i)"] {
+        assert!(check_pattern(&part.repeat(400_001)).is_err(), "{part}");
     }
 }

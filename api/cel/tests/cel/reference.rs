@@ -5,7 +5,7 @@ use trireme_cel::Output;
 use crate::fixture::{BUDGET, compile, evaluate, rows};
 
 /// The cost and the outcome, as the table writes them.
-fn answer(source: &str) -> (String, String) {
+fn outcome(source: &str) -> (String, String) {
     let cost = match compile(source) {
         Ok(program) if program.max_cost() > BUDGET => return ("-".into(), "too expensive".into()),
         Ok(program) => program.max_cost(),
@@ -35,7 +35,7 @@ fn is_same_cost(ours: &str, theirs: &str) -> bool {
 fn expressions_have_the_outcome_and_the_cost_that_they_have_in_kubernetes() {
     assert!(rows().count() > 600);
     let differences: Vec<String> = rows()
-        .map(|row| (answer(row[0]), row))
+        .map(|row| (outcome(row[0]), row))
         .filter(|((cost, outcome), row)| !is_same_cost(cost, row[1]) || outcome != row[row.len() - 1])
         .map(|((cost, outcome), row)| format!("{}\n    but got\t{cost}\t{outcome}", row.join("\t")))
         .collect();

@@ -108,18 +108,18 @@ impl Frames {
         self.bytes
     }
 
-    fn put(&mut self, mut piece: &[u8]) {
-        self.bytes += piece.len();
+    fn put(&mut self, mut chunk: &[u8]) {
+        self.bytes += chunk.len();
         loop {
             let room = SLAB_BYTES - self.current.len();
-            if piece.len() <= room {
-                self.current.extend_from_slice(piece);
+            if chunk.len() <= room {
+                self.current.extend_from_slice(chunk);
                 return;
             }
-            let (now, later) = piece.split_at(room);
+            let (now, later) = chunk.split_at(room);
             self.current.extend_from_slice(now);
             self.full.push(std::mem::replace(&mut self.current, BytesMut::with_capacity(SLAB_BYTES)));
-            piece = later;
+            chunk = later;
         }
     }
 

@@ -155,7 +155,7 @@ impl PageReader {
         let end = encode::end(more, size.rows);
         let message_bytes = start.len() as u64 + size.bytes + end.len() as u64;
         let length = u32::try_from(message_bytes).ok().filter(|_| message_bytes <= MAX_MESSAGE_BYTES);
-        let length = length.ok_or(EtcdError::AnswerTooLarge { bytes: message_bytes, limit: MAX_MESSAGE_BYTES })?;
+        let length = length.ok_or(EtcdError::ResponseTooLarge { bytes: message_bytes, limit: MAX_MESSAGE_BYTES })?;
         let read_bytes = (start.len() + frames.bytes()) as u64;
         let remainder = match next {
             None => {

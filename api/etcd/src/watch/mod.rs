@@ -24,16 +24,16 @@ impl Watch for EtcdServer {
     type WatchStream = Pin<Box<dyn Stream<Item = Result<WatchResponse, Status>> + Send>>;
 
     async fn watch(&self, request: Request<Streaming<WatchRequest>>) -> Result<Response<Self::WatchStream>, Status> {
-        let (answers, outgoing) = ResponseQueue::new();
+        let (responses, outgoing) = ResponseQueue::new();
         let server = self.clone();
         tokio::spawn(async move {
             let shutdown = server.inner.shutdown.clone();
             let caller = Caller::from_request(&request);
             let wants_leader = requires_leader(&request);
             tokio::select! {
-                () = stream::serve(server.clone(), caller, request.into_inner(), answers.clone()) => {}
-                () = server.leader_lost(), if wants_leader => answers.fail(refuse(EtcdError::NoLeader)),
-                () = shutdown.cancelled() => answers.fail(Status::unavailable("etcdserver: server stopped")),
+                () = stream::serve(server.clone(), caller, request.into_inner(), responses.clone()) => {}
+                () = server.leader_lost(), if wants_leader => responses.fail(refuse(EtcdError::NoLeader)),
+                () = shutdown.cancelled() => responses.fail(Status::unavailable("etcdserver: server stopped")),
             }
         });
         Ok(Response::new(Box::pin(outgoing)))

@@ -38,28 +38,30 @@ struct Watcher {
 struct WatchStream {
     server: EtcdServer,
     caller: Caller,
-    answers: ResponseQueue,
+    responses: ResponseQueue,
     watchers: HashMap<i64, Watcher>,
     next_id: i64,
     /// Where watchers that end by themselves say so.
     ended: mpsc::UnboundedSender<i64>,
-    /// Waits until every watcher has sent its events up to the revision of the next progress notification. Empty when none is due.
+    /// Waits until every watcher has sent its events up to the revision of the next progress notification. Empty when none is
+    /// due.
     progress: JoinSet<()>,
     /// The revision that this notification reports.
     progress_revision: Revision,
-    /// Watchers that were created while the notification was waiting. It speaks for every watcher of the stream, so it waits for them, too.
+    /// Watchers that were created while the notification was waiting. It speaks for every watcher of the stream, so it waits for
+    /// them, too.
     newcomers: Vec<watch::Receiver<Revision>>,
     /// Whether the client asked for progress again while the notification was waiting.
     progress_requested: bool,
 }
 
 /// Serves a stream until its client closes it.
-pub async fn serve(server: EtcdServer, caller: Caller, mut requests: Streaming<WatchRequest>, answers: ResponseQueue) {
+pub async fn serve(server: EtcdServer, caller: Caller, mut requests: Streaming<WatchRequest>, responses: ResponseQueue) {
     let (ended, mut endings) = mpsc::unbounded_channel();
     let mut stream = WatchStream {
         server,
         caller,
-        answers,
+        responses,
         watchers: HashMap::new(),
         next_id: 0,
         ended,
@@ -70,7 +72,7 @@ pub async fn serve(server: EtcdServer, caller: Caller, mut requests: Streaming<W
     };
     loop {
         tokio::select! {
-            () = stream.answers.closed() => return,
+            () = stream.responses.closed() => return,
             Some(id) = endings.recv() => {
                 // Only one that has ended: the id may have been given again.
                 if stream.watchers.get(&id).is_some_and(|watcher| watcher.task.is_finished()) {
@@ -90,7 +92,7 @@ pub async fn serve(server: EtcdServer, caller: Caller, mut requests: Streaming<W
         }
     }
     // The client sends no more, but may still listen.
-    stream.answers.closed().await;
+    stream.responses.closed().await;
 }
 
 impl WatchStream {
@@ -107,7 +109,7 @@ impl WatchStream {
     }
 
     async fn send(&self, response: WatchResponse) -> Result<(), Gone> {
-        self.answers.send(response).await
+        self.responses.send(response).await
     }
 
     async fn create(&mut self, request: WatchCreateRequest) -> Result<(), Gone> {
@@ -124,13 +126,13 @@ impl WatchStream {
         let stop = CancellationToken::new();
         let (progress, reached) = watch::channel(Revision(spec.start.0 - 1));
         let server = self.server.clone();
-        let answers = self.answers.clone();
+        let responses = self.responses.clone();
         let ended = self.ended.clone();
         let stopped = stop.clone();
         let task = tokio::spawn(async move {
             tokio::select! {
                 () = stopped.cancelled() => {}
-                () = watcher::run(server, spec, answers, progress) => {
+                () = watcher::run(server, spec, responses, progress) => {
                     // The stream may have ended.
                     let _ = ended.send(id);
                 }
@@ -188,8 +190,8 @@ impl WatchStream {
         self.send(WatchResponse { header: self.server.header(), watch_id: id, canceled: true, ..WatchResponse::default() }).await
     }
 
-    /// Schedules a progress notification for the current revision. Requests that arrive before it is sent share the next one: a client may send
-    /// any number of requests without reading.
+    /// Schedules a progress notification for the current revision. Requests that arrive before it is sent share the next one: a
+    /// client may send any number of requests without reading.
     fn prepare_progress(&mut self) {
         if !self.progress.is_empty() {
             self.progress_requested = true;

@@ -104,9 +104,9 @@ fn split_into_fragments(events: Vec<mvccpb::Event>, limit_bytes: usize) -> Vec<V
 }
 
 /// Sends the events that `spec` selects until the client disconnects or the store fails. In the second case the last response has
-/// the error. `reached` always has the revision up to which all events are in `answers`.
-pub async fn run(server: EtcdServer, spec: WatcherSpec, answers: ResponseQueue, reached: watch::Sender<Revision>) {
-    let watcher = Watcher { server: &server, spec: &spec, answers: &answers, reached };
+/// the error. `reached` always has the revision up to which all events are in `responses`.
+pub async fn run(server: EtcdServer, spec: WatcherSpec, responses: ResponseQueue, reached: watch::Sender<Revision>) {
+    let watcher = Watcher { server: &server, spec: &spec, responses: &responses, reached };
     let Err(WatcherError::Store(error)) = watcher.run().await else { return };
     let last = match error {
         StoreError::Compacted { compacted, .. } => WatchResponse {
@@ -118,10 +118,10 @@ pub async fn run(server: EtcdServer, spec: WatcherSpec, answers: ResponseQueue, 
             ..WatchResponse::default()
         },
         // This ends the whole stream. Clients then open a new one, here or at another member.
-        error => return answers.fail(refuse(error)),
+        error => return responses.fail(refuse(error)),
     };
     // Fails if the client has disconnected.
-    let _ = answers.send(last).await;
+    let _ = responses.send(last).await;
 }
 
 /// Why a watcher stops.
@@ -145,7 +145,7 @@ fn is_compacted_before(error: &StoreError, next: Revision) -> bool {
 struct Watcher<'a> {
     server: &'a EtcdServer,
     spec: &'a WatcherSpec,
-    answers: &'a ResponseQueue,
+    responses: &'a ResponseQueue,
     reached: watch::Sender<Revision>,
 }
 
@@ -212,7 +212,7 @@ impl Watcher<'_> {
     }
 
     async fn send(&self, response: WatchResponse) -> Result<(), WatcherError> {
-        self.answers.send(response).await.map_err(|_| WatcherError::ClientDisconnected)
+        self.responses.send(response).await.map_err(|_| WatcherError::ClientDisconnected)
     }
 
     async fn send_events(&self, pending: PendingEvents) -> Result<(), WatcherError> {

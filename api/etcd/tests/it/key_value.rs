@@ -50,8 +50,8 @@ async fn a_put_can_keep_and_return_the_previous_value() {
     let service = Service::new();
     let mut client = service.key_values();
     service.put("k", "old").await;
-    let answer = client.put(PutRequest { prev_kv: true, ..put("k", "new") }).await.unwrap().into_inner();
-    assert_eq!(answer.prev_kv.unwrap().value, "old");
+    let response = client.put(PutRequest { prev_kv: true, ..put("k", "new") }).await.unwrap().into_inner();
+    assert_eq!(response.prev_kv.unwrap().value, "old");
     client.put(PutRequest { ignore_value: true, ..put("k", "") }).await.unwrap();
     let found = service.range(everything()).await;
     assert_eq!((found.kvs[0].value.as_ref(), found.kvs[0].version), (b"new".as_ref(), 3));
@@ -128,8 +128,8 @@ async fn comparisons_behave_as_in_etcd() {
     for (key, target, union, result, expected) in cases {
         let case = format!("{key} {target:?} {result:?} {union:?}");
         let request = TxnRequest { compare: vec![compare(key, target, union, result)], ..TxnRequest::default() };
-        let answer = service.key_values().txn(request).await.unwrap().into_inner();
-        assert_eq!(answer.succeeded, expected, "{case}");
+        let response = service.key_values().txn(request).await.unwrap().into_inner();
+        assert_eq!(response.succeeded, expected, "{case}");
     }
     let all_of_range = Compare { range_end: vec![0].into(), ..compare("a", Version, version(1), Greater) };
     service.put("z", "once").await;

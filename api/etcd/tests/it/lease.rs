@@ -23,10 +23,10 @@ async fn a_lease_expires_with_its_keys_when_it_is_not_kept_alive() {
     let left = client.lease_time_to_live(asked).await.unwrap().into_inner();
     assert_eq!((left.ttl, left.granted_ttl, left.keys), (6, 10, vec!["k".into()]));
     let requests = [granted.id, 12345].map(|id| LeaseKeepAliveRequest { id });
-    let mut answers = client.lease_keep_alive(stream::iter(requests)).await.unwrap().into_inner();
-    let first = answers.message().await.unwrap().unwrap();
+    let mut responses = client.lease_keep_alive(stream::iter(requests)).await.unwrap().into_inner();
+    let first = responses.message().await.unwrap().unwrap();
     assert_eq!((first.id, first.ttl), (granted.id, 10));
-    let unknown = answers.message().await.unwrap().unwrap();
+    let unknown = responses.message().await.unwrap().unwrap();
     assert_eq!((unknown.id, unknown.ttl), (12345, 0), "a missing lease has a TTL of 0, which is not an error");
 
     service.store.set_now_ms(13_000);

@@ -44,7 +44,7 @@ async fn one_client_at_a_time_holds_the_lock() {
     }
     let lock = |lease| {
         let mut client = locks(&service);
-        async move { client.lock(LockRequest { name: "l".into(), lease }).await.map(|answer| answer.into_inner().key) }
+        async move { client.lock(LockRequest { name: "l".into(), lease }).await.map(|response| response.into_inner().key) }
     };
     assert_eq!(lock(0xa).await.unwrap(), "l/a");
     assert_eq!(lock(0xa).await.unwrap(), "l/a", "the holder may lock again");

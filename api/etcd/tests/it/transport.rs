@@ -36,15 +36,15 @@ impl Connection {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        params.distinguished_name.push(DnType::CommonName, "test authority");
-        let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+        params.distinguished_name.push(DnType::CommonName, "test CA");
+        let ca = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
         params.distinguished_name.push(DnType::OrganizationName, "system:masters");
-        let certificate = params.signed_by(&key, &authority).unwrap();
+        let certificate = params.signed_by(&key, &ca).unwrap();
 
         let mut roots = RootCertStore::empty();
-        roots.add(authority.der().clone()).unwrap();
+        roots.add(ca.der().clone()).unwrap();
         let provider = Arc::new(ring::default_provider());
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone()).build().unwrap();
         let server_key = PrivateKeyDer::from_pem_slice(key.serialize_pem().as_bytes()).unwrap();
@@ -58,7 +58,7 @@ impl Connection {
         tokio::spawn(service.server.clone().serve(listener, Arc::new(tls), shutdown.clone()));
 
         let identity = Identity::from_pem(certificate.pem(), key.serialize_pem());
-        let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(authority.pem())).identity(identity);
+        let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(ca.pem())).identity(identity);
         let endpoint = Endpoint::from_shared(format!("https://{address}")).unwrap();
         let channel = endpoint.tls_config(tls.domain_name("localhost")).unwrap().connect().await.unwrap();
         Self { channel, shutdown }
@@ -137,12 +137,12 @@ async fn large_ranges_are_complete() {
         async move { client.range(RangeRequest { revision, ..everything() }).await }
     };
     for round in 0..3 {
-        let answers = futures::future::join_all((0..4).map(|_| range(0))).await;
-        for answer in answers {
-            let answer = answer.unwrap().into_inner();
-            assert_eq!((answer.kvs.len(), answer.count, answer.more), (KEYS, KEYS as i64, false));
-            assert_eq!(answer.header.unwrap().revision, i64::try_from(filled).unwrap() + round);
-            for (number, found) in answer.kvs.iter().enumerate() {
+        let responses = futures::future::join_all((0..4).map(|_| range(0))).await;
+        for response in responses {
+            let response = response.unwrap().into_inner();
+            assert_eq!((response.kvs.len(), response.count, response.more), (KEYS, KEYS as i64, false));
+            assert_eq!(response.header.unwrap().revision, i64::try_from(filled).unwrap() + round);
+            for (number, found) in response.kvs.iter().enumerate() {
                 assert_eq!(found.key, format!("large/{number:05}"));
                 assert!(number == 7 || found.value == vec![u8::try_from(number % 251).unwrap(); 2000], "{number}");
             }

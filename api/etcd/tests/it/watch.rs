@@ -18,14 +18,14 @@ use crate::service::{Service, by_administrator};
 /// A stream and its client.
 struct Client {
     requests: mpsc::UnboundedSender<WatchRequest>,
-    answers: Streaming<WatchResponse>,
+    responses: Streaming<WatchResponse>,
 }
 
 impl Client {
     async fn open(service: &Service) -> Self {
         let (requests, outgoing) = mpsc::unbounded_channel();
-        let answers = service.watches().watch(UnboundedReceiverStream::new(outgoing)).await.unwrap().into_inner();
-        Self { requests, answers }
+        let responses = service.watches().watch(UnboundedReceiverStream::new(outgoing)).await.unwrap().into_inner();
+        Self { requests, responses }
     }
 
     fn send(&self, request: RequestUnion) {
@@ -33,27 +33,27 @@ impl Client {
     }
 
     async fn next(&mut self) -> WatchResponse {
-        let answer = tokio::time::timeout(Duration::from_secs(10), self.answers.message()).await;
-        answer.expect("an answer comes in time").unwrap().expect("the stream goes on")
+        let response = tokio::time::timeout(Duration::from_secs(10), self.responses.message()).await;
+        response.expect("a response comes in time").unwrap().expect("the stream goes on")
     }
 
     /// Creates a watcher, and returns its id.
     async fn create(&mut self, request: WatchCreateRequest) -> i64 {
         self.send(RequestUnion::CreateRequest(request));
-        let answer = self.next().await;
-        assert!(answer.created && !answer.canceled && answer.events.is_empty(), "{answer:?}");
-        answer.watch_id
+        let response = self.next().await;
+        assert!(response.created && !response.canceled && response.events.is_empty(), "{response:?}");
+        response.watch_id
     }
 
-    /// The next events, of any number of answers, one line each.
+    /// The next events, of any number of responses, one line each.
     async fn events(&mut self, count: usize) -> Vec<String> {
         let mut lines = Vec::new();
         while lines.len() < count {
-            let answer = self.next().await;
-            assert!(!answer.events.is_empty(), "{answer:?}");
-            let through = answer.header.unwrap().revision;
-            assert!(answer.events.iter().all(|event| event.kv.as_ref().unwrap().mod_revision <= through));
-            lines.extend(answer.events.iter().map(|event| format!("{}: {}", answer.watch_id, line(event))));
+            let response = self.next().await;
+            assert!(!response.events.is_empty(), "{response:?}");
+            let through = response.header.unwrap().revision;
+            assert!(response.events.iter().all(|event| event.kv.as_ref().unwrap().mod_revision <= through));
+            lines.extend(response.events.iter().map(|event| format!("{}: {}", response.watch_id, line(event))));
         }
         lines
     }
@@ -155,12 +155,12 @@ async fn progress_is_told_after_everything_before_it() {
     client.send(RequestUnion::ProgressRequest(WatchProgressRequest {}));
     let mut seen = 0;
     loop {
-        let answer = client.next().await;
-        if answer.watch_id == -1 {
-            assert_eq!(answer.header.unwrap().revision, 50);
+        let response = client.next().await;
+        if response.watch_id == -1 {
+            assert_eq!(response.header.unwrap().revision, 50);
             break;
         }
-        seen += answer.events.len();
+        seen += response.events.len();
     }
     assert_eq!(seen, 50);
 }
@@ -177,17 +177,17 @@ async fn progress_is_not_told_before_the_history_of_a_watcher_that_was_created_s
     }
     let mut client = Client::open(&service).await;
     let history = |start_revision| RequestUnion::CreateRequest(WatchCreateRequest { start_revision, ..prefix("k", "") });
-    // What the first watcher has to say does not fit into the queue, so that the answer waits while the second is created.
+    // What the first watcher has to say does not fit into the queue, so that the response waits while the second is created.
     client.send(history(HALF + 1));
     client.send(RequestUnion::ProgressRequest(WatchProgressRequest {}));
     client.send(history(1));
     let mut seen = HashMap::new();
     loop {
-        let answer = client.next().await;
-        if answer.watch_id == -1 {
+        let response = client.next().await;
+        if response.watch_id == -1 {
             break;
         }
-        *seen.entry(answer.watch_id).or_insert(0) += answer.events.len() as i64;
+        *seen.entry(response.watch_id).or_insert(0) += response.events.len() as i64;
     }
     assert_eq!(seen, HashMap::from([(0, HALF), (1, REVISIONS)]));
 }
@@ -202,11 +202,11 @@ async fn requests_for_progress_of_a_client_that_does_not_read_pile_up_nothing() 
     // The clock stands still, so that this ends when nobody has anything more to do.
     tokio::time::sleep(Duration::from_secs(1)).await;
     client.send(RequestUnion::CreateRequest(prefix("k", "")));
-    let mut answers = 0;
+    let mut responses = 0;
     while !client.next().await.created {
-        answers += 1;
+        responses += 1;
     }
-    assert!((1..300).contains(&answers), "{answers}");
+    assert!((1..300).contains(&responses), "{responses}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -221,7 +221,7 @@ async fn an_idle_watcher_that_asked_for_it_is_told_its_progress() {
 }
 
 #[tokio::test]
-async fn large_answers_are_split_for_those_who_take_fragments() {
+async fn large_responses_are_split_for_those_who_take_fragments() {
     let service = Service::new();
     let value = "x".repeat(900_000);
     let keys = ["k1", "k2", "k3"];
@@ -233,9 +233,9 @@ async fn large_answers_are_split_for_those_who_take_fragments() {
     client.create(WatchCreateRequest { start_revision: 1, fragment: true, ..prefix("k", "l") }).await;
     let mut fragments = Vec::new();
     loop {
-        let answer = client.next().await;
-        fragments.push((answer.events.len(), answer.fragment));
-        if !answer.fragment {
+        let response = client.next().await;
+        fragments.push((response.events.len(), response.fragment));
+        if !response.fragment {
             break;
         }
     }

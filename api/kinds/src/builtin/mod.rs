@@ -1,5 +1,5 @@
-//! The built-in kinds, one file or folder each. To add a kind, add its lines to the tables in `api/schema/data/` and `api/kinds/data/`,
-//! write its file, and name it in `kinds()` of its folder.
+//! The built-in kinds, one file or directory each. To add a kind, add its lines to the tables in `api/schema/data/` and
+//! `api/kinds/data/`, write its file, and name it in `kinds()` of its directory.
 
 pub mod admission;
 pub mod auth;

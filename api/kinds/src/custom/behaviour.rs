@@ -83,7 +83,7 @@ impl Behaviour for Custom {
         let old = old.unwrap_or(&Value::Null);
         if self.has_status {
             new.copy_from(old, "status");
-            // Every read sets the default of the status, so the answer to a creation must have it, too.
+            // Every read sets the default of the status, so the response to a creation must have it, too.
             let schema = self.schema.compiled();
             if old.is_null() && schema.property("status").is_some_and(|status| status.default.is_some()) {
                 let _ = schema.decode(new, Origin::Store);
@@ -119,7 +119,7 @@ impl Behaviour for Custom {
         if is_other_version && self.schemas.webhook.is_some() {
             return Err(format!("cannot convert from {from} to {api_version} without the conversion webhook"));
         }
-        // An object stays readable after its version was removed from the definition.
+        // An object stays readable after its version was removed from the CRD.
         schemas.get(from).unwrap_or(target).compiled().decode(&mut object, Origin::Store)?;
         if is_other_version {
             object.set("apiVersion", api_version);

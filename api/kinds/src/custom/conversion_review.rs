@@ -1,4 +1,4 @@
-//! The requests to a conversion webhook, and the checks of its answers. The API server makes the call.
+//! The requests to a conversion webhook, and the checks of its responses. The API server makes the call.
 
 use std::sync::Arc;
 
@@ -43,9 +43,10 @@ impl<Object: AsRef<[u8]>> ConversionReview<Object> {
         [head.as_bytes(), br#""objects":["#, &objects, tail].concat()
     }
 
-    /// Checks and prunes the objects in the answer, and maps each with `keep`. The error is the message for the client.
-    pub fn read<T>(&self, answer: Result<&[u8], String>, mut keep: impl FnMut(Value) -> T) -> Result<Vec<T>, String> {
-        let converted = answer.and_then(|answer| self.unpack(answer)).map_err(|why| self.error(0, &format!("failed: {why}")))?;
+    /// Checks and prunes the objects in the response, and maps each with `keep`. The error is the message for the client.
+    pub fn read<T>(&self, response: Result<&[u8], String>, mut keep: impl FnMut(Value) -> T) -> Result<Vec<T>, String> {
+        let converted =
+            response.and_then(|response| self.unpack(response)).map_err(|why| self.error(0, &format!("failed: {why}")))?;
         if converted.len() != self.objects.len() {
             return Err(self.error(0, &format!("returned {} objects, expected {}", converted.len(), self.objects.len())));
         }
@@ -63,18 +64,18 @@ impl<Object: AsRef<[u8]>> ConversionReview<Object> {
         format!("conversion webhook for {}, Kind={} {what}", self.original(position)["apiVersion"].text(), self.resource.kind)
     }
 
-    /// The objects in the answer. They are parsed one by one later, so that each has the limits of a request.
-    fn unpack<'a>(&self, answer: &'a [u8]) -> Result<Vec<&'a [u8]>, String> {
-        raw::check(answer).map_err(|error| format!("the response is not a {KIND}: {error}"))?;
+    /// The objects in the response. They are parsed one by one later, so that each has the limits of a request.
+    fn unpack<'a>(&self, reply: &'a [u8]) -> Result<Vec<&'a [u8]>, String> {
+        raw::check(reply).map_err(|error| format!("the response is not a {KIND}: {error}"))?;
         // Kubernetes never checked the kind and the UID in v1beta1.
         let is_strict = self.webhook.review_api_version == V1;
-        let api_version = parsed(answer, "apiVersion");
-        let kind = parsed(answer, "kind");
+        let api_version = parsed(reply, "apiVersion");
+        let kind = parsed(reply, "kind");
         if is_strict && (api_version != V1 || kind != KIND) {
             let (group, version) = split_api_version(api_version.text());
             return Err(format!("expected webhook response of {V1}, Kind={KIND}, got {group}/{version}, Kind={}", kind.text()));
         }
-        let response = raw::member(answer, "response").filter(|response| *response != b"null").ok_or("no response provided")?;
+        let response = raw::member(reply, "response").filter(|response| *response != b"null").ok_or("no response provided")?;
         if !response.starts_with(b"{") {
             return Err(format!("the response is not a {KIND}: its `response` field is not an object"));
         }

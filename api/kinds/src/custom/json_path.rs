@@ -9,9 +9,9 @@ const PATH_LIMIT_BYTES: usize = 4096;
 /// How many values one evaluation may look at. Unions and `..` multiply them.
 const VISITS_LIMIT: usize = 100_000;
 
-pub struct JsonPath(Vec<Step>);
+pub struct JsonPath(Vec<JsonPathSegment>);
 
-enum Step {
+enum JsonPathSegment {
     Field(String),
     /// `.*`
     Children,
@@ -42,14 +42,14 @@ impl JsonPath {
                 return Some(Self(steps));
             }
             let (step, after) = if let Some(after) = rest.strip_prefix("..") {
-                (Step::Descendants, if after.starts_with(char::is_alphanumeric) { &rest[1..] } else { after })
+                (JsonPathSegment::Descendants, if after.starts_with(char::is_alphanumeric) { &rest[1..] } else { after })
             } else if let Some(after) = rest.strip_prefix('.') {
                 parse_field(after)
             } else if let Some(after) = rest.strip_prefix("[?(") {
                 parse_filter(after)?
             } else {
                 let (inside, after) = rest.strip_prefix('[')?.split_once(']')?;
-                (Step::Union(inside.split(',').map(parse_subscript).collect::<Option<_>>()?), after)
+                (JsonPathSegment::Union(inside.split(',').map(parse_subscript).collect::<Option<_>>()?), after)
             };
             steps.push(step);
             rest = after;
@@ -74,10 +74,10 @@ impl JsonPath {
     }
 }
 
-fn parse_field(text: &str) -> (Step, &str) {
+fn parse_field(text: &str) -> (JsonPathSegment, &str) {
     let end = text.match_indices([' ', '.', ',', '[', ']', '$', '@', '{', '}']).find(|(at, _)| !text[..*at].ends_with('\\'));
     let (name, rest) = text.split_at(end.map_or(text.len(), |(at, _)| at));
-    (if name == "*" { Step::Children } else { Step::Field(name.replace('\\', "")) }, rest)
+    (if name == "*" { JsonPathSegment::Children } else { JsonPathSegment::Field(name.replace('\\', "")) }, rest)
 }
 
 fn parse_subscript(text: &str) -> Option<JsonPath> {
@@ -89,17 +89,18 @@ fn parse_subscript(text: &str) -> Option<JsonPath> {
     for (position, bound) in text.split(':').enumerate().filter(|(_, bound)| !bound.is_empty() && text != "*") {
         *bounds.get_mut(position)? = Some(bound.parse().ok()?);
     }
-    let step = if text.contains([':', '*']) { Step::Slice(bounds) } else { Step::Index(bounds[0].unwrap_or(0)) };
+    let step =
+        if text.contains([':', '*']) { JsonPathSegment::Slice(bounds) } else { JsonPathSegment::Index(bounds[0].unwrap_or(0)) };
     Some(JsonPath(vec![step]))
 }
 
-fn parse_filter(text: &str) -> Option<(Step, &str)> {
+fn parse_filter(text: &str) -> Option<(JsonPathSegment, &str)> {
     const OPERATOR: [char; 4] = ['!', '<', '>', '='];
     let (inside, rest) = text.split_once(")]")?;
     let (left, comparison) = inside.split_at(inside.find(OPERATOR).unwrap_or(inside.len()));
     let right = comparison.trim_start_matches(OPERATOR);
     let accepts = match comparison.strip_suffix(right)? {
-        "" => return Some((Step::Filter(JsonPath::parse(left)?, None), rest)),
+        "" => return Some((JsonPathSegment::Filter(JsonPath::parse(left)?, None), rest)),
         "==" => Ordering::is_eq,
         "!=" => Ordering::is_ne,
         "<" => Ordering::is_lt,
@@ -108,7 +109,7 @@ fn parse_filter(text: &str) -> Option<(Step, &str)> {
         ">=" => Ordering::is_ge,
         _ => |_| false,
     };
-    Some((Step::Filter(parse_operand(left)?, Some(Comparison { accepts, right: parse_operand(right)? })), rest))
+    Some((JsonPathSegment::Filter(parse_operand(left)?, Some(Comparison { accepts, right: parse_operand(right)? })), rest))
 }
 
 fn parse_operand(text: &str) -> Option<JsonPath> {
@@ -116,7 +117,7 @@ fn parse_operand(text: &str) -> Option<JsonPath> {
         Some(quoted) => Some(quoted.strip_suffix('\'')?.replace("\\'", "'").into()),
         None => serde_json::from_str(text).ok(),
     };
-    literal.map(|value| JsonPath(vec![Step::Literal(value)])).or_else(|| JsonPath::parse(text))
+    literal.map(|value| JsonPath(vec![JsonPathSegment::Literal(value)])).or_else(|| JsonPath::parse(text))
 }
 
 fn children(value: &Value) -> impl Iterator<Item = &Value> {
@@ -130,7 +131,7 @@ fn add_descendants<'a>(value: &'a Value, found: &mut Vec<&'a Value>) {
     }
 }
 
-impl Step {
+impl JsonPathSegment {
     fn apply<'a>(&'a self, value: &'a Value, visits: &mut usize) -> Option<Vec<&'a Value>> {
         let length = value.items().len();
         let position = |index: isize| usize::try_from(index).ok().or_else(|| length.checked_add_signed(index));

@@ -1,4 +1,4 @@
-//! Custom resources: the kinds that CustomResourceDefinitions add. The definitions themselves are a built-in kind, in
+//! Custom resources: the kinds that CustomResourceDefinitions add. The CRDs themselves are a built-in kind, in
 //! `builtin/extensions/`. Start with [`versions`].
 
 mod behaviour;

@@ -1,4 +1,4 @@
-//! Makes the resources of a custom kind from its definition.
+//! Makes the resources of a custom kind from its CRD.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -20,18 +20,18 @@ const VERBS: [&str; 8] = ["delete", "deletecollection", "get", "list", "patch", 
 /// Below all built-in groups.
 const PRIORITY: (u32, u32) = (1000, 100);
 
-pub fn is_established(definition: &Value) -> bool {
-    let mut conditions = definition.at("status.conditions").items().iter();
+pub fn is_established(crd: &Value) -> bool {
+    let mut conditions = crd.at("status.conditions").items().iter();
     conditions.any(|condition| condition["type"] == "Established" && condition["status"] == "True")
 }
 
 /// The resources that a stored CustomResourceDefinition defines; `None` until it is established. Schemas, patterns and rules are
 /// compiled when an object first needs them.
-pub fn versions(definition: &Value) -> Option<Versions> {
-    let spec = &definition["spec"];
-    let names = definition.at("status.acceptedNames");
+pub fn versions(crd: &Value) -> Option<Versions> {
+    let spec = &crd["spec"];
+    let names = crd.at("status.acceptedNames");
     // A client can write any status. It must not take the URL of another kind with that.
-    if !is_established(definition) || names["plural"] != spec["names"]["plural"] || names["kind"].is_zero() {
+    if !is_established(crd) || names["plural"] != spec["names"]["plural"] || names["kind"].is_zero() {
         return None;
     }
     let all = spec["versions"].items();
@@ -43,7 +43,7 @@ pub fn versions(definition: &Value) -> Option<Versions> {
         selectable: selectable.into_iter().map(|name| SelectableField { paths: vec![name.clone()], name, default: "" }).collect(),
     });
     let schemas = Arc::new(schemas(spec));
-    let make = |version| Arc::new(resource(definition, version, &storage, &schemas));
+    let make = |version| Arc::new(resource(crd, version, &storage, &schemas));
     Some(Versions { stored: make(stored), served: all.iter().filter(|version| version["served"].flag()).map(make).collect() })
 }
 
@@ -72,9 +72,9 @@ fn schemas(spec: &Value) -> Schemas {
     Schemas { by_api_version, webhook: webhook_of(spec) }
 }
 
-fn resource(definition: &Value, version: &Value, storage: &Arc<Storage>, schemas: &Arc<Schemas>) -> Resource {
-    let spec = &definition["spec"];
-    let names = definition.at("status.acceptedNames");
+fn resource(crd: &Value, version: &Value, storage: &Arc<Storage>, schemas: &Arc<Schemas>) -> Resource {
+    let spec = &crd["spec"];
+    let names = crd.at("status.acceptedNames");
     let api_version = api_version(spec, version);
     let schema = schemas.by_api_version[&api_version].clone();
     let scale = version["subresources"].get("scale").map(|scale| ScalePaths {

@@ -13,8 +13,8 @@ pub enum Dialect {
 
 impl Dialect {
     pub fn reference(self, name: &str) -> Value {
-        let folder = if self == Self::V2 { "definitions" } else { "components/schemas" };
-        json!({ "$ref": format!("#/{folder}/{name}") })
+        let section = if self == Self::V2 { "definitions" } else { "components/schemas" };
+        json!({ "$ref": format!("#/{section}/{name}") })
     }
 
     /// Adds a keyword to a schema. Version 3 ignores keywords beside a reference, so the reference moves into an `allOf`.

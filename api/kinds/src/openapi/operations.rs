@@ -24,7 +24,7 @@ pub struct Operation<'a> {
     pub query: &'static str,
     pub body: Option<Model<'a>>,
     /// `None` for text.
-    pub answer: Option<Model<'a>>,
+    pub response: Option<Model<'a>>,
 }
 
 /// The verb in discovery, the action, the method, the first word of the operation's ID, and the query.
@@ -43,7 +43,7 @@ const ACTIONS: &[Action] = &[
 ];
 
 pub fn of_discovery(path: &str) -> Operation<'static> {
-    let (id, tag, answer) = match path.split('/').collect::<Vec<_>>()[..] {
+    let (id, tag, response) = match path.split('/').collect::<Vec<_>>()[..] {
         ["api"] => ("CoreAPIVersions".to_owned(), "core".to_owned(), Model::meta("APIVersions")),
         ["apis"] => ("APIVersions".to_owned(), "apis".to_owned(), Model::meta("APIGroupList")),
         ["apis", group] => (capitalized(&group_word(group)) + "APIGroup", group_word(group), Model::meta("APIGroup")),
@@ -54,7 +54,7 @@ pub fn of_discovery(path: &str) -> Operation<'static> {
         _ => ("CodeVersion".to_owned(), "version".to_owned(), Some(Model::VersionInfo)),
     };
     let (path, description) = (format!("/{path}/"), format!("get the description of /{path}"));
-    Operation { path, method: "get", id: format!("get{id}"), tag, description, answer, ..Operation::default() }
+    Operation { path, method: "get", id: format!("get{id}"), tag, description, response, ..Operation::default() }
 }
 
 /// `rbacAuthorization` for `rbac.authorization.k8s.io`.
@@ -96,7 +96,7 @@ impl<'a> Builder<'a> {
     /// An operation without its path and ID.
     fn operation(&self, (_, action, method, word, query): &Action, object: Option<Model<'a>>) -> Operation<'a> {
         let resource = self.resource;
-        let (body, answer) = match *action {
+        let (body, response) = match *action {
             "post" | "put" => (object.clone(), object),
             "patch" => (Model::meta("Patch"), object),
             "delete" if resource.policy.delete_returns_object => (Model::meta("DeleteOptions"), object),
@@ -114,7 +114,7 @@ impl<'a> Builder<'a> {
             is_custom: resource.is_custom(),
             query,
             body,
-            answer,
+            response,
             ..Operation::default()
         }
     }

@@ -70,13 +70,13 @@ fn render_operation<'a>(operation: &Operation<'a>, schemas: &mut Schemas<'a>) ->
     for name in operation.query.split_whitespace() {
         out.push("parameters", parameter(name, "query", dialect));
     }
-    let answer = operation.answer.as_ref().map_or_else(|| json!({ "type": "string" }), |model| schemas.reference(model));
+    let reply = operation.response.as_ref().map_or_else(|| json!({ "type": "string" }), |model| schemas.reference(model));
     for (code, description) in success_codes(operation.action) {
         let response = out.place("responses").place(code);
         response.set("description", *description);
         match dialect {
-            Dialect::V2 => response.set("schema", answer.clone()),
-            Dialect::V3 => response.set("content", content(&produces, &answer)),
+            Dialect::V2 => response.set("schema", reply.clone()),
+            Dialect::V3 => response.set("content", content(&produces, &reply)),
         }
     }
     out.set("responses.401.description", "Unauthorized");
@@ -88,22 +88,22 @@ fn render_operation<'a>(operation: &Operation<'a>, schemas: &mut Schemas<'a>) ->
     out
 }
 
-/// Of requests and of answers.
+/// Of requests and of responses.
 fn media_types(operation: &Operation) -> [Vec<&'static str>; 2] {
     let requests = match operation.action {
         "patch" => PATCHES,
         _ if operation.is_custom => OBJECTS,
         _ => &["*/*"],
     };
-    let answers = match operation.action {
+    let responses = match operation.action {
         "" => vec!["application/json"],
         "connect" => vec!["*/*"],
         "list" | "watch" | "watchlist" => [OBJECTS, STREAMS].concat(),
-        _ if operation.answer.is_none() => [&["text/plain"], OBJECTS].concat(),
+        _ if operation.response.is_none() => [&["text/plain"], OBJECTS].concat(),
         _ => OBJECTS.to_vec(),
     };
     let is_supported = |name: &&str| !operation.is_custom || *name != STRATEGIC_PATCH && !name.starts_with(protobuf::MEDIA_TYPE);
-    [requests, &answers].map(|names| names.iter().copied().filter(is_supported).collect())
+    [requests, &responses].map(|names| names.iter().copied().filter(is_supported).collect())
 }
 
 fn success_codes(action: &str) -> &'static [(&'static str, &'static str)] {

@@ -40,7 +40,7 @@ impl Findings {
     }
 }
 
-enum Step<'a> {
+enum FieldPathSegment<'a> {
     Name(&'a str),
     Key(&'a str),
     Index(usize),
@@ -48,7 +48,7 @@ enum Step<'a> {
 
 struct Path<'a> {
     parent: Option<Rc<Self>>,
-    step: Step<'a>,
+    step: FieldPathSegment<'a>,
 }
 
 /// Dereferences to its value, which is null for a missing field.
@@ -68,18 +68,18 @@ impl Deref for Field<'_> {
 }
 
 impl<'a> Field<'a> {
-    fn step(&self, step: Step<'a>, value: &'a Value) -> Self {
+    fn step(&self, step: FieldPathSegment<'a>, value: &'a Value) -> Self {
         Self { value, path: Some(Rc::new(Path { parent: self.path.clone(), step })), findings: self.findings }
     }
 
     /// The field at a path such as `spec.template`.
     pub fn at(&self, path: &'a str) -> Self {
-        self.step(Step::Name(path), self.value.at(path))
+        self.step(FieldPathSegment::Name(path), self.value.at(path))
     }
 
     /// The same, unless it is missing or null.
     pub fn given(&self, path: &'a str) -> Option<Self> {
-        Some(self.value.at(path)).filter(|value| !value.is_null()).map(|value| self.step(Step::Name(path), value))
+        Some(self.value.at(path)).filter(|value| !value.is_null()).map(|value| self.step(FieldPathSegment::Name(path), value))
     }
 
     /// Those of the paths that have a value.
@@ -90,16 +90,16 @@ impl<'a> Field<'a> {
 
     /// The entry of a map: `data[key]`.
     pub fn key(&self, key: &'a str) -> Self {
-        self.step(Step::Key(key), &self.value[key])
+        self.step(FieldPathSegment::Key(key), &self.value[key])
     }
 
     pub fn index(&self, position: usize) -> Self {
-        self.step(Step::Index(position), &self.value[position])
+        self.step(FieldPathSegment::Index(position), &self.value[position])
     }
 
     /// A path that names no field, because Kubernetes' error has it so. [`Field::with`] gives it a value.
     pub fn shown_as(&self, path: &'a str) -> Self {
-        self.step(Step::Name(path), &Value::Null)
+        self.step(FieldPathSegment::Name(path), &Value::Null)
     }
 
     /// Another value at the same path.
@@ -116,7 +116,7 @@ impl<'a> Field<'a> {
     /// The keys and entries of a map.
     pub fn each_entry(&self) -> impl Iterator<Item = (&'a str, Field<'a>)> + use<'a> {
         let map = self.clone();
-        self.value.entries().map(move |(key, value)| (key.as_str(), map.step(Step::Key(key), value)))
+        self.value.entries().map(move |(key, value)| (key.as_str(), map.step(FieldPathSegment::Key(key), value)))
     }
 
     pub fn value(&self) -> &'a Value {
@@ -131,10 +131,10 @@ impl<'a> Field<'a> {
     pub fn path(&self) -> String {
         let steps: Vec<_> = std::iter::successors(self.path.as_deref(), |path| path.parent.as_deref()).collect();
         steps.iter().rev().fold(String::new(), |text, path| match path.step {
-            Step::Name(name) if text.is_empty() => shortened(name, KEY_LIMIT_BYTES).to_owned(),
-            Step::Name(name) => text + "." + shortened(name, KEY_LIMIT_BYTES),
-            Step::Key(key) => text + "[" + shortened(key, KEY_LIMIT_BYTES) + "]",
-            Step::Index(position) => text + "[" + &position.to_string() + "]",
+            FieldPathSegment::Name(name) if text.is_empty() => shortened(name, KEY_LIMIT_BYTES).to_owned(),
+            FieldPathSegment::Name(name) => text + "." + shortened(name, KEY_LIMIT_BYTES),
+            FieldPathSegment::Key(key) => text + "[" + shortened(key, KEY_LIMIT_BYTES) + "]",
+            FieldPathSegment::Index(position) => text + "[" + &position.to_string() + "]",
         })
     }
 

@@ -1,4 +1,4 @@
-//! Hostile definitions and custom objects. The API server's tests compare ordinary ones with Kubernetes.
+//! Hostile CRDs and custom objects. The API server's tests compare ordinary ones with Kubernetes.
 
 use std::sync::Arc;
 
@@ -21,11 +21,11 @@ fn define(spec: Value, column: &str) -> Result<Arc<Resource>, String> {
         json!({ "name": "v1", "served": true, "storage": true, "schema": { "openAPIV3Schema": { "type": "object" } } });
     version.set("schema.openAPIV3Schema.properties.spec", spec);
     version.push("additionalPrinterColumns", json!({ "name": "A", "type": "string", "jsonPath": column }));
-    let mut definition = yaml("{metadata: {name: as.a.b}, spec: {group: a.b, scope: Cluster, names: {plural: as, kind: A}}}");
-    definition.push("spec.versions", version);
-    let mut definition = write(resource("apiextensions.k8s.io", "customresourcedefinitions"), definition, None, Part::Main)?;
-    status::update(&mut definition, &[], now());
-    Ok(custom::versions(&definition).unwrap().stored)
+    let mut crd = yaml("{metadata: {name: as.a.b}, spec: {group: a.b, scope: Cluster, names: {plural: as, kind: A}}}");
+    crd.push("spec.versions", version);
+    let mut crd = write(resource("apiextensions.k8s.io", "customresourcedefinitions"), crd, None, Part::Main)?;
+    status::update(&mut crd, &[], now());
+    Ok(custom::versions(&crd).unwrap().stored)
 }
 
 fn list(items: Value) -> Value {

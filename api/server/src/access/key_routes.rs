@@ -1,4 +1,5 @@
-//! The paths of the keys that sign tokens: OpenID discovery for verifiers (KEP-1393), and a list and revocation for administrators.
+//! The paths of the keys that sign tokens: OpenID discovery for verifiers (KEP-1393), and a list and revocation for
+//! administrators.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +16,7 @@ use crate::{
 
 const JSON: &str = "application/json";
 
-pub async fn answer(access: &Access, route: &KeyRoute, method: &Method) -> Result<Response<ResponseBody>, Status> {
+pub async fn respond(access: &Access, route: &KeyRoute, method: &Method) -> Result<Response<ResponseBody>, Status> {
     access.objects.catch_up().await?;
     let (document, content_type) = match (route, method) {
         (KeyRoute::Configuration, &Method::GET | &Method::HEAD) => (configuration(access, &trusted_keys(access).await?), JSON),

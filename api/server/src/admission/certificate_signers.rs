@@ -27,13 +27,13 @@ const POD_REQUESTS: &str = "podcertificaterequests";
 /// What consumers of a bundle see. The garbage collector changes none of it.
 const ATTESTED: [&str; 3] = ["spec", "metadata.labels", "metadata.annotations"];
 
-pub struct SignerRights {
+pub struct SignerPermissions {
     pub access: Arc<Access>,
     pub switches: PluginSwitches,
 }
 
 #[async_trait]
-impl Plugin for SignerRights {
+impl Plugin for SignerPermissions {
     fn handles(&self, resource: &Resource) -> bool {
         resource.group == GROUP
     }

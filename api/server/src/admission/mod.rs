@@ -4,12 +4,12 @@ mod certificate_signers;
 mod certificate_subject;
 mod claim_resize;
 pub mod config_file;
+mod crd;
+mod crd_limit;
 mod declared_features;
 mod default_class;
-mod definition;
-mod definition_limit;
 mod device_admin;
-mod device_status_rights;
+mod device_status_permissions;
 mod dns_settings;
 pub mod dynamic;
 mod dynamic_plugin;
@@ -47,7 +47,7 @@ use trireme_primitives::ip_cidr::IpCidr;
 
 use self::{
     dynamic::{Dynamic, Reinvocation, Request},
-    optional::{event_rate, image_policy, namespaces, node_selector, owner_rights, pods, tolerations},
+    optional::{event_rate, image_policy, namespaces, node_selector, owner_permissions, pods, tolerations},
     service::cidrs::ServiceCidrs,
     settings::AdmissionSettings,
     switches::PluginSwitches,
@@ -85,8 +85,8 @@ impl Admission {
             // Where an object may be created.
             ("NamespaceLifecycle", Arc::new(namespace::NamespaceLifecycle)),
             ("NamespaceExists", Arc::new(namespaces::NamespaceExists)),
-            (ALWAYS, Arc::new(definition::DefinitionLifecycle)),
-            (ALWAYS, Arc::new(definition_limit::DefinitionLimit)),
+            (ALWAYS, Arc::new(crd::CrdLifecycle)),
+            (ALWAYS, Arc::new(crd_limit::CrdLimit)),
             (ALWAYS, Arc::new(limits_fence::LimitsFence)),
             // The rules of single kinds, in Kubernetes' order.
             ("LimitPodHardAntiAffinityTopology", Arc::new(pods::HostAntiAffinityOnly)),
@@ -105,16 +105,16 @@ impl Admission {
             ("EventRateLimit", Arc::new(event_rate::EventRateLimit { limits: settings.event_limits })),
             ("ExtendedResourceToleration", Arc::new(pods::ExtendedResourceToleration)),
             (ALWAYS, Arc::new(device_admin::DeviceAdminAccess)),
-            (ALWAYS, Arc::new(device_status_rights::DeviceStatusRights { access: access() })),
+            (ALWAYS, Arc::new(device_status_permissions::DeviceStatusPermissions { access: access() })),
             (ALWAYS, Arc::new(service::ServiceAllocator { configured: service_cidrs, node_ports: settings.node_ports })),
-            (ALWAYS, Arc::new(policy_parameters::ParameterRights { access: access() })),
+            (ALWAYS, Arc::new(policy_parameters::ParameterPermissions { access: access() })),
             ("DefaultStorageClass", Arc::new(default_class::OF_CLAIMS)),
             ("StorageObjectInUseProtection", Arc::new(storage_protection::StorageProtection)),
             ("PodGroupProtection", Arc::new(pod_groups::PodGroupProtection)),
-            ("OwnerReferencesPermissionEnforcement", Arc::new(owner_rights::OwnerRights { access: access() })),
+            ("OwnerReferencesPermissionEnforcement", Arc::new(owner_permissions::OwnerPermissions { access: access() })),
             ("PersistentVolumeClaimResize", Arc::new(claim_resize::ClaimResize)),
             ("RuntimeClass", Arc::new(runtime_class::RuntimeClass)),
-            (ALWAYS, Arc::new(certificate_signers::SignerRights { access: access(), switches: switches.clone() })),
+            (ALWAYS, Arc::new(certificate_signers::SignerPermissions { access: access(), switches: switches.clone() })),
             ("CertificateSubjectRestriction", Arc::new(certificate_subject::SubjectRestriction)),
             ("DefaultIngressClass", Arc::new(default_class::OF_INGRESSES)),
             (ALWAYS, Arc::new(ingress_warnings::IngressWarnings(settings.ingress_reviewer))),

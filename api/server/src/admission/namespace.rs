@@ -11,7 +11,7 @@ use trireme_storage::model::Compare;
 use super::plugin::{Draft, Plugin, WriteRequest};
 use crate::objects::{
     Objects, keys,
-    target::{Target, TransactionExtras},
+    target::{TransactionExtras, WriteTarget},
 };
 
 /// These namespaces cannot be deleted.
@@ -41,7 +41,7 @@ impl Plugin for NamespaceLifecycle {
 }
 
 /// Checks the namespace of a new object. The returned condition makes the write fail if the namespace changes before it.
-fn check_namespace(objects: &Objects, target: &Target) -> Result<TransactionExtras, Status> {
+fn check_namespace(objects: &Objects, target: &WriteTarget) -> Result<TransactionExtras, Status> {
     let (Some(namespace), Some(resource)) = (&target.namespace, objects.resource(BuiltIn::Namespaces)) else {
         return Ok(TransactionExtras::default());
     };

@@ -12,7 +12,7 @@ use crate::{
     caller::context::RequestContext,
     objects::{
         Objects,
-        target::{Target, TransactionExtras},
+        target::{TransactionExtras, WriteTarget},
     },
 };
 
@@ -20,7 +20,7 @@ use crate::{
 pub struct WriteRequest<'a> {
     pub objects: &'a Objects,
     pub context: &'a RequestContext,
-    pub target: &'a Target,
+    pub target: &'a WriteTarget,
     /// The name by which the request was authorized. A POST has none.
     pub name_in_path: &'a str,
     pub is_dry_run: bool,

@@ -9,7 +9,7 @@ use trireme_kinds::{
 };
 
 use super::plugin::{Draft, Plugin, WriteRequest};
-use crate::objects::{Objects, target::Target};
+use crate::objects::{Objects, target::WriteTarget};
 
 /// How long a pod stays on a node that is not ready or not reachable, unless it has its own toleration.
 const TOLERATION_SECONDS: i64 = 300;
@@ -97,7 +97,7 @@ struct Priority {
 }
 
 /// Sets the priority of the pod's PriorityClass, or of the default class.
-fn add_priority(objects: &Objects, target: &Target, spec: &mut Map<String, Value>) -> Result<(), Status> {
+fn add_priority(objects: &Objects, target: &WriteTarget, spec: &mut Map<String, Value>) -> Result<(), Status> {
     let Some(classes) = objects.resource(BuiltIn::PriorityClasses) else { return Ok(()) };
     let forbidden = |why: String| Status::forbidden(&target.resource, &target.name, &why);
     let class = text(spec, "priorityClassName").to_owned();

@@ -20,12 +20,12 @@ use crate::{
     objects::target::TransactionExtras,
 };
 
-pub struct ParameterRights {
+pub struct ParameterPermissions {
     pub access: Arc<Access>,
 }
 
 #[async_trait]
-impl Plugin for ParameterRights {
+impl Plugin for ParameterPermissions {
     fn handles(&self, resource: &Resource) -> bool {
         resource.group == GROUP
     }
@@ -60,7 +60,7 @@ impl Plugin for ParameterRights {
     }
 }
 
-impl ParameterRights {
+impl ParameterPermissions {
     /// What is unknown of the kind needs the right for all.
     async fn may(&self, write: &WriteRequest<'_>, verb: &str, kind: &Value, namespace: &str, name: &str) -> bool {
         let api_version = kind["apiVersion"].as_str().unwrap_or("*/*");

@@ -7,7 +7,7 @@ use trireme_kinds::{names::BuiltIn, registry::Resource, status::Status};
 use super::plugin::{Draft, Plugin, WriteRequest};
 use crate::objects::{
     Objects,
-    target::{Target, TransactionExtras},
+    target::{TransactionExtras, WriteTarget},
 };
 
 pub struct SingleDefault;
@@ -36,7 +36,7 @@ impl Plugin for SingleDefault {
 }
 
 /// Refuses a second default class.
-async fn check_default(objects: &Objects, target: &Target, class: &Value) -> Result<(), Status> {
+async fn check_default(objects: &Objects, target: &WriteTarget, class: &Value) -> Result<(), Status> {
     let resource = &target.resource;
     let is_default = |class: &Value| class.get("globalDefault") == Some(&Value::Bool(true));
     if !is_default(class) {

@@ -22,7 +22,7 @@ use trireme_schema::json::Json;
 use trireme_storage::model::{Compare, Operation};
 
 use super::{
-    device_status_rights::may_allocate,
+    device_status_permissions::may_allocate,
     limited_resources::LimitedResources,
     limits_fence::can_raise_usage,
     plugin::{Draft, Plugin, WriteRequest},

@@ -28,7 +28,7 @@ impl Link {
 }
 
 impl Aggregation {
-    /// Returns when the headers of the answer have arrived.
+    /// Returns when the headers of the response have arrived.
     pub(super) async fn send(&self, link: &Arc<Link>, mut request: Request<Bytes>) -> Result<Response<Incoming>, BoxError> {
         let server = self.outbound.server_of_service(&link.spec["service"]).map_err(|status| status.message)?;
         let mut pod = server.pod_address();
@@ -36,7 +36,7 @@ impl Aggregation {
         request.headers_mut().insert(header::HOST, HeaderValue::try_from(format!("{host}:{}", link.spec.at("service.port")))?);
         // The server may be closing an idle connection right now. Only a read can then be sent again.
         let can_repeat = request.method() == Method::GET && !request.headers().contains_key(header::UPGRADE);
-        let (mut sender, answer) = if can_repeat
+        let (mut sender, response) = if can_repeat
             && let Some(idle) = link.client.take_idle(pod)
             && let Ok(answered) = exchange::send(idle, request.clone()).await
         {
@@ -55,7 +55,7 @@ impl Aggregation {
                 }
             });
         }
-        Ok(answer)
+        Ok(response)
     }
 
     async fn tls_connector(&self, link: &Link) -> Result<TlsConnector, BoxError> {

@@ -27,7 +27,7 @@ pub struct Forwarded {
     pub parts: Parts,
     pub body: RequestBody,
     pub seat: Seat,
-    /// For the whole answer, or only for the start of a long-running one.
+    /// For the whole response, or only for the start of a long-running one.
     pub time_limit: Duration,
     pub is_long_running: bool,
 }
@@ -64,17 +64,17 @@ impl Aggregation {
         let _waiting =
             waiting.ok_or_else(|| Status::too_many_requests(format!("too many requests are waiting for {}", link.name()), 1))?;
         let sending = seat.hold_during(give_up_seat_if_slow(self.send(link, forwarded)));
-        let mut answer = timeout_at(deadline, sending).await.map_err(|_| timed_out())?.map_err(unreachable)?;
-        if answer.status().is_redirection() && answer.headers().contains_key(header::LOCATION) {
+        let mut response = timeout_at(deadline, sending).await.map_err(|_| timed_out())?.map_err(unreachable)?;
+        if response.status().is_redirection() && response.headers().contains_key(header::LOCATION) {
             // Clients would follow it with their credentials (CVE-2022-3172).
             let message = "the backend attempted to redirect this request, which is not permitted";
             return Err(Status::new(502, Reason::InternalError, message));
         }
         if let Some(client) = client {
-            return upgrade::join(client, answer, &self.shutdown);
+            return upgrade::join(client, response, &self.shutdown);
         }
-        remove_connection_headers(answer.headers_mut());
-        Ok(answer.map(body::received).map(|body| match permit {
+        remove_connection_headers(response.headers_mut());
+        Ok(response.map(body::received).map(|body| match permit {
             Some(permit) => body::keeping(body::until(body, self.shutdown.clone().cancelled_owned()), permit),
             None => body::until(body, sleep_until(deadline)),
         }))

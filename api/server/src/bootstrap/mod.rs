@@ -17,14 +17,14 @@ use crate::{
     ApiServer,
     admission::service::ip_addresses,
     caller::context::RequestContext,
-    objects::{keys, target::Target},
+    objects::{keys, target::WriteTarget},
     verbs::delete::{DeleteOptions, delete_object},
     write::Write,
 };
 
 const SYSTEM_NAMESPACES: &[&str] = &["kube-system", "kube-public", "kube-node-lease"];
-/// This namespace cannot be deleted, and is created after the other namespaces, the roles and the priority classes. So a cluster that
-/// has it was bootstrapped.
+/// This namespace cannot be deleted, and is created after the other namespaces, the roles and the priority classes. So a cluster
+/// that has it was bootstrapped.
 const DEFAULT_NAMESPACE: &str = "default";
 
 #[derive(Clone, Debug, thiserror::Error, PartialEq)]
@@ -35,9 +35,9 @@ pub struct BootstrapError {
 }
 
 impl ApiServer {
-    /// Creates the initial namespaces, the system's priority classes, the Service of the cluster's DNS, and the `kubernetes` Service
-    /// with its endpoints: `masters`, the addresses of the API servers. Also creates the default roles, the default ServiceCIDR and
-    /// missing IPAddresses.
+    /// Creates the initial namespaces, the system's priority classes, the Service of the cluster's DNS, and the `kubernetes`
+    /// Service with its endpoints: `masters`, the addresses of the API servers. Also creates the default roles, the default
+    /// ServiceCIDR and missing IPAddresses.
     ///
     /// # Errors
     /// When a write fails. The call can be repeated.
@@ -67,8 +67,8 @@ impl ApiServer {
         essentials
     }
 
-    /// The part of [`ApiServer::bootstrap`] that control loops and the first clients need: the namespaces, the default roles and the
-    /// system's priority classes.
+    /// The part of [`ApiServer::bootstrap`] that control loops and the first clients need: the namespaces, the default roles and
+    /// the system's priority classes.
     ///
     /// # Errors
     /// When a write fails. The call can be repeated.
@@ -122,7 +122,7 @@ impl ApiServer {
     /// The ServiceCIDR `kubernetes` shows the configured ranges. The only change that it allows is a second family.
     async fn publish_service_ranges(&self, context: &RequestContext) -> Result<(), Status> {
         let Some(resource) = self.objects.resource(BuiltIn::ServiceCidrs).cloned() else { return Ok(()) };
-        let write = Write::own(&self.writer, context, Target { resource, namespace: None, name: "kubernetes".to_owned() });
+        let write = Write::own(&self.writer, context, WriteTarget { resource, namespace: None, name: "kubernetes".to_owned() });
         let ranges: Vec<String> = self.settings.service_cidrs.all().map(|range| range.to_string()).collect();
         let object = json!({ "apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", "spec": { "cidrs": ranges } });
         match write.edit(Part::Main, &|stored| stored.copy_from(&object, "spec")).await {
@@ -135,8 +135,8 @@ impl ApiServer {
         }
     }
 
-    /// The Service that Kubernetes' own manifest of CoreDNS has, without the port for metrics. Nodes answer at its address themselves.
-    /// With the selector, the Service also leads to a CoreDNS that the user runs instead.
+    /// The Service that Kubernetes' own manifest of CoreDNS has, without the port for metrics. Nodes answer at its address
+    /// themselves. With the selector, the Service also leads to a CoreDNS that the user runs instead.
     async fn create_dns_service(&self, context: &RequestContext) -> Result<(), BootstrapError> {
         let Some(address) = self.settings.service_cidrs.dns() else { return Ok(()) };
         let labels = json!({
@@ -224,7 +224,7 @@ impl ApiServer {
             if self.objects.caches().get(resource).is_none_or(|cache| cache.object(&path).is_none()) {
                 break;
             }
-            let target = Target { resource: resource.clone(), namespace: Some("default".to_owned()), name };
+            let target = WriteTarget { resource: resource.clone(), namespace: Some("default".to_owned()), name };
             match delete_object(Write::own(&self.writer, context, target), DeleteOptions::default()).await {
                 Err(status) if !status.is_not_found() => {
                     return Err(BootstrapError { what: format!("endpointslices {path}"), status });
@@ -245,7 +245,7 @@ impl ApiServer {
     ) -> Result<(), BootstrapError> {
         let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
         let Some(resource) = self.objects.resource(kind) else { return Ok(()) };
-        let target = Target { resource: resource.clone(), namespace: namespace.map(str::to_owned), name };
+        let target = WriteTarget { resource: resource.clone(), namespace: namespace.map(str::to_owned), name };
         let what = format!("{}/{}", resource.plural, target.name);
         Write::own(&self.writer, context, target)
             .create_if_missing(object)
@@ -264,7 +264,7 @@ impl ApiServer {
         let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
         let Some(resource) = self.objects.resource(kind) else { return Ok(()) };
         let what = keys::object_path(Some("default"), &name);
-        let target = Target { resource: resource.clone(), namespace: Some("default".to_owned()), name };
+        let target = WriteTarget { resource: resource.clone(), namespace: Some("default".to_owned()), name };
         let write = Write::own(&self.writer, context, target);
         let written =
             match write.edit(Part::Main, &|stored| fields.iter().for_each(|field| stored.copy_from(&object, field))).await {

@@ -9,7 +9,7 @@ use crate::{
     ApiServer,
     access::authorization::rbac::{GROUP, Rule, coverage, default_roles, default_roles::AUTOUPDATE},
     caller::context::RequestContext,
-    objects::{keys, metadata, target::Target},
+    objects::{keys, metadata, target::WriteTarget},
     verbs::delete::{DeleteOptions, delete_object},
     write::Write,
 };
@@ -34,8 +34,11 @@ async fn restore(server: &ApiServer, context: &RequestContext, wanted: Value) ->
     let Some(resource) = server.objects.builtin().get(GROUP, "v1", &plural).cloned() else { return Ok(()) };
     let namespace = wanted["metadata"]["namespace"].as_str();
     let name = metadata::name(&wanted);
-    let write =
-        Write::own(&server.writer, context, Target { resource, namespace: namespace.map(str::to_owned), name: name.to_owned() });
+    let write = Write::own(
+        &server.writer,
+        context,
+        WriteTarget { resource, namespace: namespace.map(str::to_owned), name: name.to_owned() },
+    );
     let Some(stored) = server.objects.cache(&write.target.resource)?.object(&keys::object_path(namespace, name)) else {
         return write.create_if_missing(wanted).await;
     };

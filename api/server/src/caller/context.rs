@@ -28,7 +28,8 @@ pub enum Origin {
     InternalLoop,
 }
 
-/// An extension of the requests on a connection whose client certificate is malformed or revoked, or has expired since the handshake.
+/// An extension of the requests on a connection whose client certificate is malformed or revoked, or has expired since the
+/// handshake.
 #[derive(Clone, Copy, Debug)]
 pub struct RefusedCertificate;
 
@@ -78,12 +79,12 @@ impl RequestContext {
         Self::of(UserInfo { name: user.into(), groups: groups.into_iter().collect(), ..UserInfo::default() }.authenticated())
     }
 
-    /// A control loop of this process, with the rights of `user`.
+    /// A control loop of this process, with the permissions of `user`.
     pub fn control_loop(user: &str) -> Self {
         Self { origin: Origin::ControlLoop, ..Self::authenticated(user, []) }
     }
 
-    /// The same with the rights of a service account in `kube-system`. It needs no token, so the account need not exist.
+    /// The same with the permissions of a service account in `kube-system`. It needs no token, so the account need not exist.
     pub fn controller(account: &str) -> Self {
         Self { origin: Origin::ControlLoop, ..Self::of(UserInfo::service_account("kube-system", account)) }
     }

@@ -68,13 +68,13 @@ impl<'a> Converter<'a> {
             desired_api_version: api_version.to_owned(),
         };
         // Boxed, because the future of every request would otherwise have room for a TLS connection.
-        let answer =
+        let response =
             Box::pin(self.conversions.outbound.call_webhook(&self.webhook.client_config, review.request().into(), TIMEOUT)).await;
-        if let Err(busy @ WebhookError::Busy) = &answer {
+        if let Err(busy @ WebhookError::Busy) = &response {
             return Err(Status::too_many_requests(busy.to_string(), 1));
         }
-        // The webhook decides how much work its answer is, so it does not get the threads of a privileged caller.
-        let read = move || match &answer {
+        // The webhook decides how much work its response is, so it does not get the threads of a privileged caller.
+        let read = move || match &response {
             Ok(body) => review.read(Ok(&unicode::repair(body)), keep),
             Err(error) => review.read(Err(error.to_string()), keep),
         };

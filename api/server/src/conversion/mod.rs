@@ -1,4 +1,4 @@
-//! Converts custom objects through the webhook of their definition. All other conversions need no I/O, and are in
+//! Converts custom objects through the webhook of their CRD. All other conversions need no I/O, and are in
 //! [`form`](crate::objects::form).
 //!
 //! Invariant: only requests call a webhook. The caches hold objects as they are stored, so a dead webhook cannot stop them.

@@ -1,5 +1,5 @@
-//! Conversions for managed fields. Their code cannot wait for a webhook, but it is pure. So it runs until it needs a conversion that
-//! is not known yet, and runs again when the webhook has answered.
+//! Conversions for managed fields. Their code cannot wait for a webhook, but it is pure. So it runs until it needs a conversion
+//! that is not known yet, and runs again when the webhook has answered.
 
 use std::{cell::OnceCell, collections::HashMap};
 
@@ -19,8 +19,8 @@ type Question = (Bytes, String);
 
 struct KnownConversions<'a> {
     resource: &'a Resource,
-    answers: HashMap<Question, Vec<u8>>,
-    /// Only the first one counts, because later ones can depend on its answer.
+    responses: HashMap<Question, Vec<u8>>,
+    /// Only the first one counts, because later ones can depend on its response.
     unanswered: OnceCell<Question>,
 }
 
@@ -38,8 +38,8 @@ impl OtherVersions for KnownConversions<'_> {
         object.set("apiVersion", from);
         object.set("kind", self.resource.kind.as_str());
         let question = (form::to_json(&object).into(), to.to_owned());
-        if let Some(answer) = self.answers.get(&question) {
-            return form::parse(answer).unwrap_or_default();
+        if let Some(response) = self.responses.get(&question) {
+            return form::parse(response).unwrap_or_default();
         }
         self.unanswered.get_or_init(|| question);
         object
@@ -49,14 +49,14 @@ impl OtherVersions for KnownConversions<'_> {
 impl Converter<'_> {
     /// The result of `work` with the webhook's conversions. It is called several times.
     pub async fn with_other_versions<T>(self, work: impl Fn(&dyn OtherVersions) -> T) -> Result<T, Status> {
-        let mut known = KnownConversions { resource: self.resource, answers: HashMap::new(), unanswered: OnceCell::new() };
+        let mut known = KnownConversions { resource: self.resource, responses: HashMap::new(), unanswered: OnceCell::new() };
         for _ in 0..CONVERSIONS_LIMIT {
             let (object, api_version) = match (work(&known), known.unanswered.take()) {
                 (result, None) => return Ok(result),
                 (_, Some(question)) => question,
             };
             let mut converted = self.review(vec![object.clone()], &api_version, |converted| form::to_json(&converted)).await?;
-            known.answers.insert((object, api_version), converted.pop().unwrap_or_default());
+            known.responses.insert((object, api_version), converted.pop().unwrap_or_default());
         }
         Err(Status::internal("the managers of the object's fields use too many different versions"))
     }

@@ -65,7 +65,7 @@ fn resource_entry(resource: &Resource) -> Value {
     entry.set("kind", resource.kind.as_str());
     if let Some(storage) = &resource.storage {
         let (group, version) = split_api_version(&storage.api_version);
-        // Kubernetes stores definitions in a version that it no longer serves.
+        // Kubernetes stores CRDs in a version that it no longer serves.
         let version = if resource.is(BuiltIn::CustomResourceDefinitions) { "v1beta1" } else { version };
         entry.set("storageVersionHash", STANDARD.encode(&Sha256::digest(format!("{group}/{version}/{}", resource.kind))[..8]));
     }

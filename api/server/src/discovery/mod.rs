@@ -17,7 +17,7 @@ use self::{
     version::VersionInfo,
 };
 use crate::{
-    http::{answer::Answer, entity_tag, respond, router::Route},
+    http::{entity_tag, respond, response::ApiResponse, router::Route},
     query::Query,
 };
 
@@ -39,13 +39,13 @@ const FIXED_PATHS: [&str; 11] = [
 ///
 /// # Errors
 /// 404 for an unknown group or version.
-pub fn answer(discovery: &Discovery, route: &Route, parts: &Parts, query: &Query) -> Result<Answer, Status> {
+pub fn respond(discovery: &Discovery, route: &Route, parts: &Parts, query: &Query) -> Result<ApiResponse, Status> {
     let catalogue = discovery.objects.caches().catalogue();
     let remotes = discovery.api_services.current();
     let sources = Sources { registry: &catalogue.registry, custom_metrics: &discovery.custom_metrics, remotes: &remotes };
     if let (Route::CoreVersions | Route::Groups, Some((version, content_type))) = (route, aggregated::negotiate(parts)) {
         let (document, hash) = discovery.aggregated.lock().get((&catalogue, &remotes), sources, route, version);
-        return entity_tag::unless_known(parts, &hash, || Ok(respond::bytes(document, content_type))).map(Answer::Response);
+        return entity_tag::unless_known(parts, &hash, || Ok(respond::bytes(document, content_type))).map(ApiResponse::Response);
     }
     let groups = || sources.groups();
     let find = |name: &str| sources.group(name).ok_or_else(Status::unknown_path);
@@ -53,7 +53,7 @@ pub fn answer(discovery: &Discovery, route: &Route, parts: &Parts, query: &Query
         Route::Root => json!({ "paths": paths(&groups()) }),
         Route::Version => version(&discovery.version),
         Route::OpenApiV2 | Route::OpenApiV3Index | Route::OpenApiV3(_) => {
-            return openapi::answer(discovery, route, parts, query).map(Answer::Response);
+            return openapi::respond(discovery, route, parts, query).map(ApiResponse::Response);
         }
         Route::CoreVersions => core_versions(parts),
         Route::Groups => legacy::group_list(&groups()),
@@ -71,7 +71,7 @@ pub fn answer(discovery: &Discovery, route: &Route, parts: &Parts, query: &Query
             return Err(Status::unknown_path());
         }
     };
-    Ok(Answer::Value { code: 200, value })
+    Ok(ApiResponse::Value { code: 200, value })
 }
 
 fn paths(groups: &[Group]) -> Vec<String> {

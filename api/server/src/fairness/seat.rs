@@ -15,14 +15,14 @@ use super::{
     metrics::SchemaMetrics,
     queues::{Claim, Entry, Queues},
 };
-use crate::limits::sending::Sending;
+use crate::limits::timed_permit::TimedPermit;
 
 const UID_HEADERS: [HeaderName; 2] =
     [HeaderName::from_static("x-kubernetes-pf-flowschema-uid"), HeaderName::from_static("x-kubernetes-pf-prioritylevel-uid")];
 /// As in Kubernetes.
 const LIST_BYTES_PER_SEAT: u64 = 100_000;
 /// How long a request keeps its seat while it waits for another server.
-const PATIENCE: Duration = Duration::from_millis(500);
+const UPSTREAM_WAIT_LIMIT: Duration = Duration::from_millis(500);
 
 /// What all requests of one FlowSchema share.
 pub struct Class {
@@ -156,7 +156,7 @@ impl Seat {
     ///
     /// # Errors
     /// 429 when that takes too long.
-    pub async fn admit_list(self, size_bytes: impl FnOnce() -> usize) -> Result<Option<Sending>, Status> {
+    pub async fn admit_list(self, size_bytes: impl FnOnce() -> usize) -> Result<Option<TimedPermit>, Status> {
         let Some(mut held) = self.0 else { return Ok(None) };
         // Kubernetes' limit is 15% of the level. A flow can also run four lists at a time.
         let most = (held.claim.level.nominal_seats * 15).div_ceil(100).min(held.claim.flow_seats / 4);
@@ -168,7 +168,7 @@ impl Seat {
         held.claim.seats = seats;
         let waiting = held.flow.class.queues.lock().enlarge(&held.claim, 1);
         held.wait(Some(waiting)).await?;
-        Ok(Some(Sending::holding(held)))
+        Ok(Some(TimedPermit::holding(held)))
     }
 
     /// Holds the seat while `work` runs, unless that calls [`give_up_seat_if_slow`].
@@ -177,12 +177,12 @@ impl Seat {
     }
 }
 
-/// For a call to another server, or for work that many requests share. If it hangs, it must not use up the seats of requests that have
-/// nothing to do with it.
+/// For a call to another server, or for work that many requests share. If it hangs, it must not use up the seats of requests that
+/// have nothing to do with it.
 pub async fn give_up_seat_if_slow<T>(call: impl Future<Output = T>) -> T {
     let mut call = pin!(call);
-    if let Ok(answer) = timeout(PATIENCE, call.as_mut()).await {
-        return answer;
+    if let Ok(response) = timeout(UPSTREAM_WAIT_LIMIT, call.as_mut()).await {
+        return response;
     }
     let _ = SEAT.try_with(RefCell::take);
     call.await

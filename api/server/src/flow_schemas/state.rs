@@ -193,9 +193,9 @@ mod tests {
             tokio::time::sleep(Duration::from_secs(1)).await;
             seats.pop();
         };
-        let (answers, ()) = tokio::join!(join_all((0..400).map(|_| own.wait_for_seat())), freeing);
-        assert_eq!(answers.iter().filter(|answer| answer.is_ok()).count(), 1);
-        let refused = answers.into_iter().find_map(Result::err).unwrap();
+        let (responses, ()) = tokio::join!(join_all((0..400).map(|_| own.wait_for_seat())), freeing);
+        assert_eq!(responses.iter().filter(|response| response.is_ok()).count(), 1);
+        let refused = responses.into_iter().find_map(Result::err).unwrap();
         assert_eq!((refused.code, refused.details.and_then(|details| details.retry_after_seconds)), (429, Some(1)));
         assert!(fairness.flow_of(&RequestContext::controller("node-controller"), &Attributes::default()).is_none());
     }

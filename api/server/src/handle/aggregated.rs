@@ -41,7 +41,7 @@ pub fn remote_of(server: &ApiServer, route: &Route) -> Result<Option<Remote>, St
     }
 }
 
-pub async fn answer(
+pub async fn respond(
     server: &Arc<ApiServer>,
     mut call: Call,
     route: &Route,

@@ -1,4 +1,4 @@
-//! What a server with a console adds to its answers for browsers.
+//! What a server with a console adds to its responses for browsers.
 //!
 //! Pods, Services and aggregated APIs can serve pages through this server, and those would share the console's origin, and so its
 //! login. A sandbox gives them an origin of their own. And when the master of a console dies, the page may call the other ones.
@@ -30,7 +30,7 @@ impl Browser {
         if !is_mozilla && !headers.contains_key("sec-fetch-dest") {
             return Self::default();
         }
-        // Behind `kubectl proxy` every page has the user's rights anyway, and dashboards need their origin.
+        // Behind `kubectl proxy` every page has the user's permissions anyway, and dashboards need their origin.
         let has_credentials = connection.user.name != ANONYMOUS || headers.contains_key(header::AUTHORIZATION);
         let is_behind_proxy = has_credentials && headers.contains_key("x-forwarded-for");
         Self {
@@ -39,7 +39,7 @@ impl Browser {
         }
     }
 
-    /// The answer if the page of another master only asks what it may send. It may not use the browser's certificates.
+    /// The response if the page of another master only asks what it may send. It may not use the browser's certificates.
     pub fn preflight(&self, request: &Request<RequestBody>) -> Option<Response<ResponseBody>> {
         self.master.as_ref().filter(|_| request.method() == Method::OPTIONS)?;
         let mut response = Response::new(body::empty());

@@ -44,7 +44,7 @@ pub fn proof(connection: &RequestContext, request: &Request<RequestBody>) -> Opt
     }
 }
 
-pub async fn answer(
+pub async fn respond(
     server: &ApiServer,
     console: &dyn Console,
     call: &Call,

@@ -1,4 +1,4 @@
-//! The steps of every request: find its route, admit the caller, answer it, record it, compress the answer.
+//! The steps of every request: find its route, admit the caller, answer it, record it, compress the response.
 
 mod action;
 mod aggregated;
@@ -56,7 +56,7 @@ impl ApiServer {
         let mut trail = self.audit.as_ref().and_then(|audit| Trail::new(audit, &request));
         let mut notes = Notes::default();
 
-        let answering = self.answer(connection, request, &mut notes, trail.as_deref_mut());
+        let answering = self.respond(connection, request, &mut notes, trail.as_deref_mut());
         let answered = AssertUnwindSafe(answering).catch_unwind().instrument(span).await.unwrap_or_else(|_| {
             if let Some(trail) = &mut trail {
                 trail.note_panic();
@@ -78,7 +78,7 @@ impl ApiServer {
             self.metrics.count_own_request(&method, response.status().as_u16());
         }
         if method == Method::HEAD {
-            // In HTTP/2, a body in the answer to a HEAD request is a protocol error.
+            // In HTTP/2, a body in the response to a HEAD request is a protocol error.
             response = response.map(|_| body::full(""));
         } else if accepts_gzip {
             response = respond::compress(self.limits.work_pool(), response, class).await;
@@ -87,7 +87,7 @@ impl ApiServer {
         response
     }
 
-    async fn answer(
+    async fn respond(
         self: &Arc<Self>,
         connection: RequestContext,
         request: Request<RequestBody>,
@@ -102,7 +102,7 @@ impl ApiServer {
                 && query.non_empty("resourceVersion").is_some()
                 && !query.flag("watch")
                 && self.is_ready();
-            // A master with corrupt data never catches up, and has an answer of its own.
+            // A master with corrupt data never catches up, and has a response of its own.
             if !reads_cache && self.objects.store().check_serving().is_ok() {
                 Box::pin(self.first_catch_up.admit()).await?;
             }
@@ -115,17 +115,17 @@ impl ApiServer {
             self.flow_schemas.flow_of(&context, &RequestAttributes::new(&parts.method, parts.uri.path(), &route, &query).get());
         let call = Call { context, parts, query, flow: notes.flow.clone() };
         if let Some((console, route)) = self.settings.console.as_deref().zip(ConsoleRoute::of(call.parts.uri.path())) {
-            return Box::pin(console::answer(self, console, &call, route, proof, body)).await;
+            return Box::pin(console::respond(self, console, &call, route, proof, body)).await;
         }
         if let Some(remote) = aggregated::remote_of(self, &route)? {
-            return Box::pin(aggregated::answer(self, call, &route, &remote, body, notes)).await;
+            return Box::pin(aggregated::respond(self, call, &route, &remote, body, notes)).await;
         }
         match route {
-            Route::Resource(path) => resource::answer(self, call, path, body, notes).await,
+            Route::Resource(path) => resource::respond(self, call, path, body, notes).await,
             // Boxed, so that the future of a request for a resource stays small.
             route => {
                 time_limit(&call.query)?;
-                Box::pin(other_paths::answer(self, call, route, body)).await
+                Box::pin(other_paths::respond(self, call, route, body)).await
             }
         }
     }

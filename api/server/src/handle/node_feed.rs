@@ -17,7 +17,7 @@ use crate::{
 /// As with a watch, the reader's permissions are checked again after this time at the latest.
 const MAX_DURATION: Duration = Duration::from_secs(1800);
 
-pub async fn answer(server: &Arc<ApiServer>, call: Call) -> Result<Response<ResponseBody>, Status> {
+pub async fn respond(server: &Arc<ApiServer>, call: Call) -> Result<Response<ResponseBody>, Status> {
     let after = call.query.non_empty(AFTER).map_or(Ok(0), str::parse::<u64>);
     let after = after.map_err(|_| Status::bad_request(format!("{AFTER} must be a revision")))?;
     server.first_catch_up.admit().await?;

@@ -24,10 +24,10 @@ use crate::{
     },
 };
 
-/// How long discovery waits for the newest definitions. A master without a quorum then answers with those that it has.
+/// How long discovery waits for the newest CRDs. A master without a quorum then answers with those that it has.
 const DISCOVERY_CATCH_UP_TIMEOUT: Duration = Duration::from_millis(250);
 
-pub async fn answer(
+pub async fn respond(
     server: &Arc<ApiServer>,
     call: Call,
     route: Route,
@@ -37,12 +37,12 @@ pub async fn answer(
     match route {
         Route::Keys(route) => {
             let _seat = call.wait_for_seat().await?;
-            key_routes::answer(&server.access, &route, &call.parts.method).await
+            key_routes::respond(&server.access, &route, &call.parts.method).await
         }
         Route::Other => added_path(server, call, body).await,
         _ if !is_read => Err(not_allowed()),
-        Route::NodeFeed => node_feed::answer(server, call).await,
-        Route::Health(route) => Ok(health::answer(server, route, call.query).await),
+        Route::NodeFeed => node_feed::respond(server, call).await,
+        Route::Health(route) => Ok(health::respond(server, route, call.query).await),
         Route::Metrics => Ok(metrics(server.metrics_text())),
         Route::HealthMetrics => Ok(metrics(health::metrics_text(server).await)),
         route => describe(server, call, route).await,
@@ -88,7 +88,7 @@ async fn describe(server: &Arc<ApiServer>, call: Call, route: Route) -> Result<R
     let is_heavy = matches!(route, Route::OpenApiV2 | Route::OpenApiV3Index | Route::OpenApiV3(_));
     let work_pool = server.limits.work_pool();
     let server = server.clone();
-    let describe = move || discovery::answer(&server.discovery, &route, &call.parts, &call.query);
-    let answer = if is_heavy { work_pool.run(options.class, describe).await? } else { describe()? };
-    respond::respond(work_pool, answer, &options).await
+    let describe = move || discovery::respond(&server.discovery, &route, &call.parts, &call.query);
+    let response = if is_heavy { work_pool.run(options.class, describe).await? } else { describe()? };
+    respond::respond(work_pool, response, &options).await
 }

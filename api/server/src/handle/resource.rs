@@ -18,13 +18,13 @@ use crate::{
     fairness::Seat,
     flow_schemas,
     http::{
-        answer::Answer,
         body::{
             RequestBody, ResponseBody, {self},
         },
         negotiate::{MediaType, negotiate},
         request::ApiRequest,
         respond,
+        response::ApiResponse,
         router::path::ResourcePath,
         stream_request::StreamRequest,
         table::IncludeObject,
@@ -46,7 +46,7 @@ use crate::{
 /// The groups whose objects decide about other requests.
 const RULE_GROUPS: [&str; 4] = [rbac::GROUP, dynamic::GROUP, flow_schemas::GROUP, "apiregistration.k8s.io"];
 
-pub async fn answer(
+pub async fn respond(
     server: &Arc<ApiServer>,
     mut call: Call,
     path: ResourcePath,
@@ -62,7 +62,7 @@ pub async fn answer(
         notes.labels = RequestLabels::new("get", &ResourcePath { group: path.group.clone(), ..ResourcePath::default() });
         let _seat = call.wait_for_seat().await?;
         let Call { context, parts, query, .. } = call;
-        return Box::pin(metrics_api::custom::answer(&server.metrics_api, &context, &parts.method, &path, &query)).await;
+        return Box::pin(metrics_api::custom::respond(&server.metrics_api, &context, &parts.method, &path, &query)).await;
     }
     let resource = find_resource(server, &call, &path).await?;
     let action = Action::find(&resource, &path, &call.query, &call.parts.method)?;
@@ -107,22 +107,22 @@ pub async fn answer(
         // The next request to this master must find a permission revoked, or a webhook gone.
         let _ = server.objects.caches().wait_for(server.objects.store().revision()).await;
     }
-    let (mut answer, seat) = answered.map_err(|_| timed_out())??;
-    let seats_of_list = match &answer {
-        Answer::List(list) => seat.admit_list(|| list.objects.iter().map(|object| object.json.len()).sum()).await?,
+    let (mut reply, seat) = answered.map_err(|_| timed_out())??;
+    let seats_of_list = match &reply {
+        ApiResponse::List(list) => seat.admit_list(|| list.objects.iter().map(|object| object.json.len()).sum()).await?,
         _ => None,
     };
     if let Some(socket) = socket {
-        answer = socket.serve(&server.limits, &server.shutdown, answer, accepted.encoding)?;
+        reply = socket.serve(&server.limits, &server.shutdown, reply, accepted.encoding)?;
     }
-    let response = respond::respond(server.limits.work_pool(), answer, &options).await?;
+    let response = respond::respond(server.limits.work_pool(), reply, &options).await?;
     if seats_of_list.is_none() {
         return Ok(response);
     }
     Ok(response.map(|body| body::keeping(body, seats_of_list)))
 }
 
-/// A definition that any master has acknowledged is in force here, too, unless the client accepts old data.
+/// A CRD that any master has acknowledged is in force here, too, unless the client accepts old data.
 async fn find_resource(server: &ApiServer, call: &Call, path: &ResourcePath) -> Result<Arc<Resource>, Status> {
     let objects = &server.objects;
     if let Some(builtin) = objects.builtin().get(&path.group, &path.version, &path.plural) {
@@ -165,32 +165,32 @@ async fn read_and_run(
     mut request: ApiRequest,
     mut seat: Seat,
     warnings: &mut Vec<String>,
-) -> Result<(Answer, Seat), Status> {
+) -> Result<(ApiResponse, Seat), Status> {
     if !matches!(action, Action::Watch) {
         request.body = body::read(body, &mut seat).await?;
     }
     if !is_heavy(server, action, &request) {
         let running = run(server, action, &mut request);
-        let answer =
+        let response =
             if matches!(action, Action::List) { running.await } else { std::mem::take(&mut seat).hold_during(running).await };
         *warnings = request.into_warnings();
-        return Ok((answer?, seat));
+        return Ok((response?, seat));
     }
     let class = CallerClass::of(&request.context);
     let own_server = server.clone();
     let running = async move {
-        let answer = match seat.hold_during(run(&own_server, action, &mut request)).await {
+        let response = match seat.hold_during(run(&own_server, action, &mut request)).await {
             // A review contains its request, so encoding it is heavy work, too.
-            Ok(Answer::Value { code, value }) => {
-                Ok(Answer::Response(respond::value_document(code, &value, request.accepted.encoding)))
+            Ok(ApiResponse::Value { code, value }) => {
+                Ok(ApiResponse::Response(respond::value_document(code, &value, request.accepted.encoding)))
             }
             other => other,
         };
-        (answer, request.into_warnings())
+        (response, request.into_warnings())
     };
-    let answer;
-    (answer, *warnings) = server.limits.work_pool().run_future(class, running).await;
-    Ok((answer?, Seat::default()))
+    let response;
+    (response, *warnings) = server.limits.work_pool().run_future(class, running).await;
+    Ok((response?, Seat::default()))
 }
 
 /// Whether a request may need more than about a millisecond of processor time.
@@ -214,7 +214,11 @@ fn is_heavy(server: &ApiServer, action: Action, request: &ApiRequest) -> bool {
 }
 
 /// Runs the action. The futures are boxed because that of some verbs is large.
-fn run<'a>(server: &'a Arc<ApiServer>, action: Action, request: &'a mut ApiRequest) -> BoxFuture<'a, Result<Answer, Status>> {
+fn run<'a>(
+    server: &'a Arc<ApiServer>,
+    action: Action,
+    request: &'a mut ApiRequest,
+) -> BoxFuture<'a, Result<ApiResponse, Status>> {
     match action {
         Action::Get => verbs::get::get(server, request).boxed(),
         Action::List => verbs::list::list(server, request).boxed(),

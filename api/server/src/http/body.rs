@@ -29,7 +29,7 @@ impl BodyError {
 
 /// The largest request body, as in Kubernetes.
 pub const REQUEST_LIMIT_BYTES: usize = 3 * 1024 * 1024;
-/// How much of an oversized body the server reads and discards. A client sends the whole body before it reads the answer, so it
+/// How much of an oversized body the server reads and discards. A client sends the whole body before it reads the response, so it
 /// gets the error only if the server reads on, and can then reuse the connection. The server closes the connection after this
 /// many bytes.
 const DISCARD_LIMIT_BYTES: usize = 64 * 1024 * 1024;
@@ -71,14 +71,14 @@ pub fn until(body: ResponseBody, limit: impl Future<Output = ()> + Send + 'stati
     StreamBody::new(frames).boxed_unsync()
 }
 
-/// A body that is sent in pieces.
-pub fn stream(pieces: impl Stream<Item = Bytes> + Send + 'static) -> ResponseBody {
-    StreamBody::new(pieces.map(|piece| Ok::<_, BodyError>(Frame::data(piece)))).boxed_unsync()
+/// A body that is sent in chunks.
+pub fn stream(chunks: impl Stream<Item = Bytes> + Send + 'static) -> ResponseBody {
+    StreamBody::new(chunks.map(|chunk| Ok::<_, BodyError>(Frame::data(chunk)))).boxed_unsync()
 }
 
 /// The same for a body that can fail. The client then sees a broken response, not a complete one.
-pub fn try_stream(pieces: impl Stream<Item = Result<Bytes, BodyError>> + Send + 'static) -> ResponseBody {
-    StreamBody::new(pieces.map(|piece| piece.map(Frame::data))).boxed_unsync()
+pub fn try_stream(chunks: impl Stream<Item = Result<Bytes, BodyError>> + Send + 'static) -> ResponseBody {
+    StreamBody::new(chunks.map(|chunk| chunk.map(Frame::data))).boxed_unsync()
 }
 
 /// Reads a request body. Waits before it reads more of a large one if too many large bodies are in memory.
@@ -132,9 +132,9 @@ where
 mod tests {
     use super::*;
 
-    fn body(pieces: usize) -> RequestBody {
-        let piece = Bytes::from(vec![b'x'; 1024 * 1024]);
-        stream(futures::stream::iter(std::iter::repeat_n(piece, pieces)))
+    fn body(chunks: usize) -> RequestBody {
+        let chunk = Bytes::from(vec![b'x'; 1024 * 1024]);
+        stream(futures::stream::iter(std::iter::repeat_n(chunk, chunks)))
     }
 
     async fn read(body: RequestBody) -> Result<Bytes, Status> {
@@ -145,28 +145,28 @@ mod tests {
     async fn a_body_is_limited_in_size() {
         assert_eq!(read(body(0)).await.unwrap(), Bytes::new());
         assert_eq!(read(body(3)).await.unwrap().len(), REQUEST_LIMIT_BYTES);
-        for pieces in [4, 70] {
-            assert_eq!(read(body(pieces)).await.unwrap_err().code, 413);
+        for chunks in [4, 70] {
+            assert_eq!(read(body(chunks)).await.unwrap_err().code, 413);
         }
     }
 
     #[tokio::test]
     async fn an_oversized_body_is_read_to_its_end() {
         let (read_to_end, mut ended) = tokio::sync::oneshot::channel();
-        let piece = Bytes::from(vec![b'x'; 1024 * 1024]);
+        let chunk = Bytes::from(vec![b'x'; 1024 * 1024]);
         let last = futures::stream::once(async move {
             read_to_end.send(()).unwrap();
             Bytes::from_static(b"end")
         });
-        let pieces = futures::stream::iter(std::iter::repeat_n(piece, 8)).chain(last);
-        assert_eq!(read(stream(pieces)).await.unwrap_err().code, 413);
+        let chunks = futures::stream::iter(std::iter::repeat_n(chunk, 8)).chain(last);
+        assert_eq!(read(stream(chunks)).await.unwrap_err().code, 413);
         ended.try_recv().unwrap();
     }
 
     #[tokio::test]
     async fn a_long_error_message_is_cut() {
-        let piece = Bytes::from(vec![b'x'; 1000]);
-        assert_eq!(read_start(stream(futures::stream::repeat(piece))).await.len(), ERROR_LIMIT_BYTES);
+        let chunk = Bytes::from(vec![b'x'; 1000]);
+        assert_eq!(read_start(stream(futures::stream::repeat(chunk))).await.len(), ERROR_LIMIT_BYTES);
         assert_eq!(read_start(full("no")).await, b"no");
     }
 }

@@ -45,7 +45,7 @@ pub fn parse(request: &ApiRequest, expected: (&str, &str)) -> Result<Parsed, Sta
     parsed.map_err(|error| decode_error(&error))
 }
 
-/// The answer to a body that cannot be decoded.
+/// The response to a body that cannot be decoded.
 pub fn decode_error(error: &DecodeError) -> Status {
     match error {
         DecodeError::TooLarge | DecodeError::TooManyNested => Status::too_large(error.to_string()),

@@ -1,5 +1,5 @@
-//! Encodes a list in pieces. The next piece is made when the client has received the one before. A list of all pods may have a
-//! gigabyte, but only one piece of it is in memory in addition to the cache.
+//! Encodes a list in chunks. The next chunk is made when the client has received the one before. A list of all pods may have a
+//! gigabyte, but only one chunk of it is in memory in addition to the cache.
 
 use std::{io::Write, sync::Arc, vec};
 
@@ -11,11 +11,11 @@ use trireme_kinds::registry::Resource;
 use trireme_schema::{protobuf, types};
 
 use super::{
-    answer::ListAnswer,
     body,
     body::{BodyError, ResponseBody},
+    chunks::Chunker,
     negotiate::{Encoding, Form},
-    pieces::Pieces,
+    response::ListResponse,
     response_options::ResponseOptions,
     table,
 };
@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// The size of the objects that are encoded at a time.
-const PIECE_BYTES: usize = 256 * 1024;
+const CHUNK_BYTES: usize = 256 * 1024;
 /// The field with the items in the message of every list.
 const ITEMS_FIELD: u32 = 2;
 
@@ -37,13 +37,13 @@ pub struct ListBody {
     items: vec::IntoIter<Bytes>,
     /// What follows the last object; `None` when that is encoded, too.
     tail: Option<&'static [u8]>,
-    encoded: Pieces,
+    encoded: Chunker,
     compression: Option<GzEncoder<Vec<u8>>>,
 }
 
 impl ListBody {
     /// `items` are the objects of the list in the format of the options.
-    pub fn new(list: ListAnswer, items: Vec<Bytes>, options: ResponseOptions) -> Self {
+    pub fn new(list: ListResponse, items: Vec<Bytes>, options: ResponseOptions) -> Self {
         let mut metadata = table::list_metadata(&list.revision.to_string(), list.continue_token.as_deref(), list.remaining);
         let (api_version, kind) = options.accepted.form.list_kind(&list.resource);
         // Kubernetes always writes the token of a custom kind, and untyped clients rely on that.
@@ -62,7 +62,7 @@ impl ListBody {
                 &b"]}\n"[..],
             )
         };
-        let mut encoded = Pieces::default();
+        let mut encoded = Chunker::default();
         encoded.copy(&head);
         Self { resource: list.resource, options, items: items.into_iter(), tail: Some(tail), encoded, compression: None }
     }
@@ -72,30 +72,30 @@ impl ListBody {
         std::iter::from_fn(|| self.next_plain()).collect::<Vec<_>>().concat().into()
     }
 
-    /// Compresses all pieces.
+    /// Compresses all chunks.
     pub fn compressed(mut self) -> Self {
         self.compression = Some(GzEncoder::new(Vec::new(), Compression::fast()));
         self
     }
 
-    /// A body that encodes the pieces on threads of the caller's class.
+    /// A body that encodes the chunks on threads of the caller's class.
     pub fn into_body(self, pool: Arc<WorkPool>) -> ResponseBody {
         body::try_stream(stream::try_unfold((Unsent::new(self), pool), move |(unsent, pool)| async move {
             let mut list = unsent.take().ok_or_else(|| BodyError::new("the client has stopped reading the list"))?;
             let is_copied = list.options.accepted.form == Form::Full && list.compression.is_none();
-            let (piece, list) = if is_copied {
+            let (chunk, list) = if is_copied {
                 pool.throttle_bulk_step().await;
-                (list.next_piece(), list)
+                (list.next_chunk(), list)
             } else {
-                pool.run(list.options.class, move || (list.next_piece(), list)).await
+                pool.run(list.options.class, move || (list.next_chunk(), list)).await
             };
             unsent.put_back(list);
-            Ok(piece.map(|piece| (piece, (unsent, pool))))
+            Ok(chunk.map(|chunk| (chunk, (unsent, pool))))
         }))
     }
 
     /// The next bytes to send; `None` at the end.
-    fn next_piece(&mut self) -> Option<Bytes> {
+    fn next_chunk(&mut self) -> Option<Bytes> {
         loop {
             // Writes to memory cannot fail.
             let Some(plain) = self.next_plain() else { return self.compression.take()?.finish().ok().map(Bytes::from) };
@@ -110,9 +110,9 @@ impl ListBody {
 
     fn next_plain(&mut self) -> Option<Bytes> {
         if self.encoded.size_bytes() == 0 {
-            let count = count_within(self.items.as_slice().iter().map(Bytes::len), PIECE_BYTES);
+            let count = count_within(self.items.as_slice().iter().map(Bytes::len), CHUNK_BYTES);
             self.encoded
-                .reserve(self.items.as_slice()[..count].iter().map(|item| item.len() + 4).sum::<usize>().min(2 * PIECE_BYTES));
+                .reserve(self.items.as_slice()[..count].iter().map(|item| item.len() + 4).sum::<usize>().min(2 * CHUNK_BYTES));
             for _ in 0..count {
                 self.encode_item();
             }

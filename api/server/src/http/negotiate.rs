@@ -5,7 +5,7 @@ use trireme_schema::protobuf;
 
 use crate::objects::form::{Format, METADATA_KIND};
 
-/// The form of an answer's object or list.
+/// The form of a response's object or list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
     /// The full object.
@@ -63,7 +63,7 @@ impl Accepted {
         }
     }
 
-    /// The format from which the answer is made.
+    /// The format from which the response is made.
     pub fn format(self) -> Format {
         match (self.encoding, self.form) {
             (Encoding::Protobuf, Form::Full) => Format::Protobuf,

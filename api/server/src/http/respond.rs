@@ -1,4 +1,4 @@
-//! Encodes an answer as an HTTP response, in the form that the client accepts.
+//! Encodes a response as an HTTP response, in the form that the client accepts.
 
 use std::{io::Write, sync::Arc};
 
@@ -10,11 +10,11 @@ use trireme_kinds::{registry::Resource, status::Status};
 use trireme_schema::{parse::SIZE_LIMIT_BYTES, protobuf};
 
 use super::{
-    answer::{Answer, ListAnswer},
     body,
     body::ResponseBody,
     list_body::{ListBody, count_within},
     negotiate::{Accepted, Encoding, Form},
+    response::{ApiResponse, ListResponse},
     response_options::ResponseOptions,
     table,
 };
@@ -26,50 +26,50 @@ use crate::{
     objects::form,
 };
 
-/// Smaller answers are not compressed. `k8s.io/apiserver` has the same limit.
+/// Smaller responses are not compressed. `k8s.io/apiserver` has the same limit.
 const GZIP_MINIMUM_BYTES: usize = 128 * 1024;
 
 /// How much of a list is converted to another version or to protobuf at a time.
 const CONVERTED_PART_BYTES: usize = 1024 * 1024;
 
-/// Collecting more objects than this takes as long as sending a piece of a list.
+/// Collecting more objects than this takes as long as sending a chunk of a list.
 const LONG_LIST_OBJECTS: usize = 2000;
 
 const NOT_CACHED: &str = "no-cache, private";
 
 pub async fn respond(
     work_pool: &Arc<WorkPool>,
-    answer: Answer,
+    reply: ApiResponse,
     options: &ResponseOptions,
 ) -> Result<Response<ResponseBody>, Status> {
     let options = *options;
-    match answer {
-        Answer::Object { code, resource, json } => {
+    match reply {
+        ApiResponse::Object { code, resource, json } => {
             let is_unchanged = options.accepted == Accepted::JSON;
             if json.len() <= HEAVY_BYTES || is_unchanged {
                 return object(code, &resource, json, &options);
             }
             work_pool.run(options.class, move || object(code, &resource, json, &options)).await
         }
-        Answer::List(list) => {
+        ApiResponse::List(list) => {
             if list.objects.len() > LONG_LIST_OBJECTS {
                 work_pool.throttle_bulk_step().await;
             }
             let items = items(work_pool, &list, options).await?;
             Ok(respond_list(work_pool, list, items, options).await)
         }
-        Answer::Value { code, value } => Ok(value_document(code, &value, options.accepted.encoding)),
-        Answer::Stream { content_type, body } => {
+        ApiResponse::Value { code, value } => Ok(value_document(code, &value, options.accepted.encoding)),
+        ApiResponse::Stream { content_type, body } => {
             let mut response = Response::new(body);
             response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
             Ok(response)
         }
-        Answer::Response(response) => Ok(response),
+        ApiResponse::Response(response) => Ok(response),
     }
 }
 
 /// The objects of a list in a format. Missing forms are made on the work pool, a part at a time, so that other work can run.
-async fn items(work_pool: &Arc<WorkPool>, list: &ListAnswer, options: ResponseOptions) -> Result<Vec<Bytes>, Status> {
+async fn items(work_pool: &Arc<WorkPool>, list: &ListResponse, options: ResponseOptions) -> Result<Vec<Bytes>, Status> {
     let format = options.accepted.format();
     let mut items = Vec::with_capacity(list.objects.len());
     loop {
@@ -87,7 +87,7 @@ async fn items(work_pool: &Arc<WorkPool>, list: &ListAnswer, options: ResponseOp
 
 async fn respond_list(
     work_pool: &Arc<WorkPool>,
-    list: ListAnswer,
+    list: ListResponse,
     items: Vec<Bytes>,
     options: ResponseOptions,
 ) -> Response<ResponseBody> {

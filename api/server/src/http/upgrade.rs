@@ -12,25 +12,25 @@ use trireme_transport::splice::splice;
 
 use super::{body, body::ResponseBody, headers::remove_connection_headers, stream_request::ClientUpgrade};
 
-/// Answers a client's upgrade request with the answer of the other server. If that agrees, connects both until one of them ends
+/// Answers a client's upgrade request with the response of the other server. If that agrees, connects both until one of them ends
 /// the connection, or this server shuts down.
 ///
 /// # Errors
 /// 500 when the other server answers neither with the upgrade nor with an error.
 pub fn join(
     client: ClientUpgrade,
-    mut answer: Response<Incoming>,
+    mut response: Response<Incoming>,
     shutdown: &CancellationToken,
 ) -> Result<Response<ResponseBody>, Status> {
-    let code = answer.status();
+    let code = response.status();
     if code.is_client_error() || code.is_server_error() {
-        remove_connection_headers(answer.headers_mut());
-        return Ok(answer.map(body::received));
+        remove_connection_headers(response.headers_mut());
+        return Ok(response.map(body::received));
     }
     if code != StatusCode::SWITCHING_PROTOCOLS {
         return Err(Status::internal(format!("invalid upgrade response: status code {}", code.as_u16())));
     }
-    let other = on(&mut answer);
+    let other = on(&mut response);
     let joined = async move {
         let _open = client.permit;
         let (client, other) = tokio::try_join!(client.connection, other).map_err(io::Error::other)?;
@@ -43,7 +43,7 @@ pub fn join(
         }
     });
     for name in [header::CONTENT_LENGTH, header::TRANSFER_ENCODING] {
-        answer.headers_mut().remove(name);
+        response.headers_mut().remove(name);
     }
-    Ok(answer.map(|_| body::empty()))
+    Ok(response.map(|_| body::empty()))
 }

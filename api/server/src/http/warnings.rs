@@ -1,4 +1,4 @@
-//! The `Warning` headers of an answer.
+//! The `Warning` headers of a response.
 
 use http::{HeaderValue, Response, header};
 use parking_lot::Mutex;
@@ -6,7 +6,7 @@ use trireme_primitives::field_paths::shortened;
 
 use super::body::ResponseBody;
 
-/// How many warnings an answer can have. Some clients refuse an answer with more than a hundred headers.
+/// How many warnings a response can have. Some clients refuse a response with more than a hundred headers.
 const WARNINGS_LIMIT: usize = 80;
 /// The limit for all warnings together. If they are longer, each is cut to `WARNING_LIMIT_BYTES`
 /// (`k8s.io/apiserver/pkg/endpoints/filters/warning.go`).

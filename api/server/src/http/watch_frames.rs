@@ -9,8 +9,8 @@ use trireme_primitives::clock::Clock;
 use trireme_schema::{json::Json, protobuf};
 
 use super::{
+    chunks::Chunker,
     negotiate::{Accepted, Encoding, Form},
-    pieces::Pieces,
     table,
     table::IncludeObject,
 };
@@ -23,12 +23,12 @@ pub struct WatchFrames {
     clock: Arc<dyn Clock>,
     /// Only the first event of a table has its columns.
     has_sent_columns: bool,
-    pub encoded: Pieces,
+    pub encoded: Chunker,
 }
 
 impl WatchFrames {
     pub fn new(resource: Arc<Resource>, accepted: Accepted, include: IncludeObject, clock: Arc<dyn Clock>) -> Self {
-        Self { resource, accepted, include, clock, has_sent_columns: false, encoded: Pieces::default() }
+        Self { resource, accepted, include, clock, has_sent_columns: false, encoded: Chunker::default() }
     }
 
     pub fn content_type(&self) -> &'static str {

@@ -13,7 +13,7 @@ use trireme_transport::streams::{
     upgrade::asks_for,
 };
 
-use super::{answer::Answer, body, negotiate::Encoding};
+use super::{body, negotiate::Encoding, response::ApiResponse};
 use crate::{caller::context::RequestContext, limits::Limits, query::Query};
 
 /// A request to get the events of a watch as messages.
@@ -34,7 +34,7 @@ impl WatchSocket {
         Some(Box::new(Self { headers: parts.headers.clone(), connection, caller: context.user.name.clone() }))
     }
 
-    /// Sends the events of a watch that has started. Returns the answer that opens the WebSocket.
+    /// Sends the events of a watch that has started. Returns the response that opens the WebSocket.
     ///
     /// # Errors
     /// 429 when too many streams are open.
@@ -42,13 +42,13 @@ impl WatchSocket {
         self,
         limits: &Limits,
         shutdown: &CancellationToken,
-        watch: Answer,
+        watch: ApiResponse,
         encoding: Encoding,
-    ) -> Result<Answer, Status> {
-        let Answer::Stream { body: frames, .. } = watch else { return Ok(watch) };
+    ) -> Result<ApiResponse, Status> {
+        let ApiResponse::Stream { body: frames, .. } = watch else { return Ok(watch) };
         let mut response = match events::accept(&self.headers) {
             Ok(response) => response,
-            Err(refusal) => return Ok(Answer::Response(refusal.map(body::full))),
+            Err(refusal) => return Ok(ApiResponse::Response(refusal.map(body::full))),
         };
         let permit = limits.open_stream(&self.caller)?;
         response.extensions_mut().insert(Arc::downgrade(&permit));
@@ -61,6 +61,6 @@ impl WatchSocket {
             }
         };
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(sent));
-        Ok(Answer::Response(response.map(|()| body::empty())))
+        Ok(ApiResponse::Response(response.map(|()| body::empty())))
     }
 }

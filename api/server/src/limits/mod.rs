@@ -1,11 +1,11 @@
 //! What keeps one caller from using up the server: open streams, and threads for heavy work. `fairness/` limits requests.
 
+pub mod bounded_queue;
 pub mod caller_class;
-pub mod lane;
-pub mod sending;
 mod state;
 pub mod stream_limit;
 mod throttle;
+pub mod timed_permit;
 pub mod unsent;
 pub mod work_pool;
 

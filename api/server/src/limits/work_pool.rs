@@ -67,8 +67,8 @@ impl Default for WorkPool {
 }
 
 impl WorkPool {
-    /// Waits until a large answer may take its next step on the async runtime. Otherwise each step of a small request would wait
-    /// for one step of every running list.
+    /// Waits until a large response may take its next step on the async runtime. Otherwise each step of a small request would
+    /// wait for one step of every running list.
     pub async fn throttle_bulk_step(&self) {
         self.throttle.wait().await;
     }
@@ -87,8 +87,8 @@ impl WorkPool {
         .await
     }
 
-    /// Polls a future on threads of the class. It has no thread while it waits, so its writes can share a round of Raft with those
-    /// of others. Dropping the returned future drops it, too.
+    /// Polls a future on threads of the class. It has no thread while it waits, so its writes can share a round of Raft with
+    /// those of others. Dropping the returned future drops it, too.
     pub async fn run_future<F>(&self, class: CallerClass, future: F) -> F::Output
     where
         F: Future<Output: Send + 'static> + Send + 'static,

@@ -1,6 +1,6 @@
 //! The objects that describe the API server itself: an APIService for each built-in version, the default objects of flow control,
-//! and the ConfigMap from which aggregated servers learn whom to trust. No part of the cluster waits for them, so they are not part of
-//! the bootstrap.
+//! and the ConfigMap from which aggregated servers learn whom to trust. No part of the cluster waits for them, so they are not
+//! part of the bootstrap.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -14,7 +14,7 @@ use crate::{
     aggregation::{identity, is_metrics_group},
     caller::context::RequestContext,
     flow_schemas,
-    objects::{keys, metadata, target::Target},
+    objects::{keys, metadata, target::WriteTarget},
     verbs::delete::{DeleteOptions, delete_object},
     write::Write,
 };
@@ -36,12 +36,12 @@ pub async fn run(server: &ApiServer, context: &RequestContext) {
                 json!({ "metadata": { "name": name, "annotations": { AUTO_UPDATE: "true" } }, "spec": spec }),
             )
         });
-        let authentication = server.access.config().service_accounts.root_ca.as_deref().map(|authority| {
+        let authentication = server.access.config().service_accounts.root_ca.as_deref().map(|ca| {
             let metadata = json!({ "name": "extension-apiserver-authentication", "namespace": "kube-system" });
             (
                 "",
                 "configmaps",
-                json!({ "metadata": metadata, "data": identity::published(authority, server.aggregation.front_proxy.as_ref()) }),
+                json!({ "metadata": metadata, "data": identity::published(ca, server.aggregation.front_proxy.as_ref()) }),
             )
         });
         join_all(services.chain(flow_control).chain(authentication).map(|wanted| keep(server, context, wanted))).await;
@@ -75,7 +75,7 @@ async fn keep(server: &ApiServer, context: &RequestContext, (group, plural, want
             stored.copy_from(&wanted, "spec");
         }
     };
-    let target = Target { resource: resource.clone(), namespace: namespace.map(str::to_owned), name: name.to_owned() };
+    let target = WriteTarget { resource: resource.clone(), namespace: namespace.map(str::to_owned), name: name.to_owned() };
     let write = Write::own(&server.writer, context, target);
     let written = match stored.map(|stored| stored.value()) {
         None => write.create_if_missing(wanted.clone()).await,
@@ -103,7 +103,7 @@ async fn remove_unserved(server: &ApiServer, context: &RequestContext) {
         if object["metadata"]["labels"][MANAGED_LABEL] != "onstart" || object.has("spec.service") {
             continue;
         }
-        let target = Target { resource: resource.clone(), namespace: None, name: name.to_string() };
+        let target = WriteTarget { resource: resource.clone(), namespace: None, name: name.to_string() };
         if let Err(status) = delete_object(Write::own(&server.writer, context, target), DeleteOptions::default()).await {
             tracing::debug!(%name, %status, "failed to delete an APIService; retrying");
         }

@@ -9,7 +9,7 @@ use trireme_storage::model::Revision;
 use crate::{
     ApiServer,
     caller::context::RequestContext,
-    objects::{cache::ResourceCache, target::Target},
+    objects::{cache::ResourceCache, target::WriteTarget},
     write::Write,
 };
 
@@ -32,7 +32,7 @@ pub async fn edit_all(
         if changed == stored {
             continue;
         }
-        let target = Target::of_cached(resource, object);
+        let target = WriteTarget::of_cached(resource, object);
         if let Some(status) =
             Write::own(&server.writer, context, target).edit(part, change).await.err().filter(|it| !it.is_not_found())
         {

@@ -1,9 +1,9 @@
-//! The control loops that need more than the API: the catalogue, the revisions of the caches, or a key. They read the watch caches
-//! and write without requests. All other loops are in `trireme-controllers`.
+//! The control loops that need more than the API: the catalogue, the revisions of the caches, or a key. They read the watch
+//! caches and write without requests. All other loops are in `trireme-controllers`.
 
 mod api_objects;
 mod changes;
-mod definitions;
+mod crds;
 mod edits;
 mod event_ttl;
 mod pod_group_protection;
@@ -32,7 +32,7 @@ type Start = for<'a> fn(&'a Arc<ApiServer>, &'a RequestContext) -> BoxFuture<'a,
 const LEADER_LOOPS: [(&str, Start); 13] = [
     ("api-object-controller", |server, context| api_objects::run(server, context).boxed()),
     ("apiservice-status-controller", |server, context| statuses::of_api_services(server, context).boxed()),
-    ("customresourcedefinition-controller", |server, context| definitions::run(server, context).boxed()),
+    ("customresourcedefinition-controller", |server, context| crds::run(server, context).boxed()),
     ("event-ttl", |server, context| event_ttl::run(server, context).boxed()),
     ("flowschema-status-controller", |server, context| statuses::of_flow_schemas(server, context).boxed()),
     ("kube-apiserver-serving-clustertrustbundle-publisher-controller", |server, context| {

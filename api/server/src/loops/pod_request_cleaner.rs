@@ -9,7 +9,7 @@ use trireme_schema::json::Json;
 use crate::{
     ApiServer,
     caller::context::RequestContext,
-    objects::target::Target,
+    objects::target::WriteTarget,
     verbs::delete::{DeleteOptions, delete_object},
     write::Write,
 };
@@ -26,7 +26,7 @@ pub async fn run(server: &ApiServer, context: &RequestContext) {
             if created.is_none_or(|created| server.objects.now().duration_since(created) < MAX_AGE) {
                 continue;
             }
-            let write = Write::own(&server.writer, context, Target::of_cached(resource, &request));
+            let write = Write::own(&server.writer, context, WriteTarget::of_cached(resource, &request));
             if let Some(status) = delete_object(write, DeleteOptions::default()).await.err().filter(|it| !it.is_not_found()) {
                 tracing::warn!(name = &*request.path, %status, "failed to delete a PodCertificateRequest; retrying");
             }

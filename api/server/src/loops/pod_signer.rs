@@ -1,7 +1,7 @@
 //! The built-in signer of pod certificates, `trireme.io/pod-identity`, and its ClusterTrustBundle.
 //!
-//! The CA is a Secret, which is created for the first request unless an administrator has supplied one. The signer trusts the names
-//! in a request: the NodeRestriction plugin has checked them.
+//! The CA is a Secret, which is created for the first request unless an administrator has supplied one. The signer trusts the
+//! names in a request: the NodeRestriction plugin has checked them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,7 +22,7 @@ use super::{changes::Changes, trust_bundles};
 use crate::{
     ApiServer,
     caller::context::RequestContext,
-    objects::{cache::CachedObject, keys::object_path, target::Target},
+    objects::{cache::CachedObject, keys::object_path, target::WriteTarget},
     write::Write,
 };
 
@@ -74,8 +74,10 @@ async fn sign_all(server: &ApiServer, context: &RequestContext, open: &[Arc<Cach
     for cached in open {
         let mut request = cached.value();
         respond(server, signing.as_ref(), &mut request);
-        let target =
-            Target::of_cached(server.objects.resource(BuiltIn::PodCertificateRequests).ok_or_else(Status::unknown_path)?, cached);
+        let target = WriteTarget::of_cached(
+            server.objects.resource(BuiltIn::PodCertificateRequests).ok_or_else(Status::unknown_path)?,
+            cached,
+        );
         // It keeps its resourceVersion, because the name may belong to another request by now.
         let set_status = |stored: &mut Value| {
             stored.copy_from(&request, "metadata");
@@ -93,7 +95,7 @@ async fn create_ca(server: &ApiServer, context: &RequestContext) -> Result<(), S
     let Credentials { certificate, key } =
         PodCa::generate(server.objects.now()).map_err(|error| Status::internal(error.to_string()))?;
     let resource = server.objects.resource(BuiltIn::Secrets).ok_or_else(Status::unknown_path)?.clone();
-    let target = Target { resource, namespace: Some(CA_NAMESPACE.to_owned()), name: CA_SECRET.to_owned() };
+    let target = WriteTarget { resource, namespace: Some(CA_NAMESPACE.to_owned()), name: CA_SECRET.to_owned() };
     let data = json!({ "tls.crt": STANDARD.encode(certificate), "tls.key": STANDARD.encode(key) });
     let secret = json!({ "metadata": { "name": CA_SECRET }, "type": "kubernetes.io/tls", "data": data });
     Write::own(&server.writer, context, target).create_if_missing(secret).await?;

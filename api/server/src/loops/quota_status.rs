@@ -1,5 +1,5 @@
-//! Counts what each namespace with a quota uses. This gives new quotas their status, and releases the usage of deleted objects and
-//! finished pods.
+//! Counts what each namespace with a quota uses. This gives new quotas their status, and releases the usage of deleted objects
+//! and finished pods.
 //!
 //! Invariant: a count never loses a charge. It uses caches that are at least as new as the quota, and it is only written if the
 //! quota is unchanged.
@@ -36,7 +36,7 @@ use crate::{
         cache::{CachedObject, Snapshot},
         keys::object_path,
         metadata,
-        target::{Current, Target},
+        target::{Current, WriteTarget},
     },
     write::{Modification, Plan, Write, phases::plan_update},
 };
@@ -61,7 +61,7 @@ pub async fn run(server: &ApiServer, context: &RequestContext) {
         for quota in quotas.values() {
             let namespace = quota.namespace().map(str::to_owned);
             let name = quota.name().to_owned();
-            let write = Write::own(&server.writer, context, Target { resource: cache.resource().clone(), namespace, name });
+            let write = Write::own(&server.writer, context, WriteTarget { resource: cache.resource().clone(), namespace, name });
             counters.entry(quota.path.clone()).or_default().update(&write, quota).await;
             tokio::task::consume_budget().await;
         }

@@ -11,12 +11,14 @@ use trireme_kinds::{builtin::auth::request_der, conditions::set_condition, names
 use trireme_schema::json::Json;
 use trireme_storage::model::Revision;
 use trireme_transport::certificates::{
-    Authority, Lifetime, Subject, VerifiedRequest,
+    CertificateAuthority, Lifetime, Subject, VerifiedRequest,
     signers::{Signer, check_server_names},
 };
 
 use super::changes::Changes;
-use crate::{ApiServer, caller::context::RequestContext, limits::work_pool::run_blocking, objects::target::Target, write::Write};
+use crate::{
+    ApiServer, caller::context::RequestContext, limits::work_pool::run_blocking, objects::target::WriteTarget, write::Write,
+};
 
 /// The name that `--disable` takes.
 pub const SIGNER: &str = "certificatesigningrequest-signing-controller";
@@ -27,9 +29,9 @@ const SHORTEST_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 const LONGEST_RETRY_SECONDS: i64 = 60;
 
 pub struct SignerConfig {
-    /// Called for each certificate, because files and members change. Returns the authority, and the names and addresses of the
+    /// Called for each certificate, because files and members change. Returns the CA, and the names and addresses of the
     /// masters.
-    pub load: Arc<dyn Fn() -> Result<(Authority, Subject), String> + Send + Sync>,
+    pub load: Arc<dyn Fn() -> Result<(CertificateAuthority, Subject), String> + Send + Sync>,
     /// A request can only ask for less.
     pub lifetime: Lifetime,
 }
@@ -58,7 +60,7 @@ impl ApiServer {
             for cached in unvisited {
                 let name = cached.path.clone();
                 let revision = cached.revision;
-                let target = Target { resource: cache.resource().clone(), namespace: None, name: name.to_string() };
+                let target = WriteTarget { resource: cache.resource().clone(), namespace: None, name: name.to_string() };
                 let request = run_blocking(move || cached.value()).await;
                 let mut due = Timestamp::MAX;
                 if let Err(status) = sign(&self, &config, &Write::own(&self.writer, &context, target), &request).await {
@@ -94,7 +96,7 @@ async fn sign(server: &ApiServer, config: &SignerConfig, write: &Write<'_>, requ
     let spec = &request["spec"];
     let Some(signer) = Signer::named(spec["signerName"].text()).filter(|_| waits_for_signer(request)) else { return Ok(()) };
     let load = config.load.clone();
-    let (authority, mut masters) = run_blocking(move || load()).await.map_err(Status::internal)?;
+    let (ca, mut masters) = run_blocking(move || load()).await.map_err(Status::internal)?;
     add_service_addresses(server, &mut masters);
     let usages: Vec<&str> = spec["usages"].texts().collect();
     let now = server.objects.now();
@@ -108,7 +110,7 @@ async fn sign(server: &ApiServer, config: &SignerConfig, write: &Write<'_>, requ
         }
     };
     let lifetime = spec["expirationSeconds"].as_u64().map_or(config.lifetime, Lifetime::seconds).min(config.lifetime);
-    let pem = authority.sign(&verified, &usages, lifetime, now).map_err(|error| Status::internal(format!("{error:#}")))?;
+    let pem = ca.sign(&verified, &usages, lifetime, now).map_err(|error| Status::internal(format!("{error:#}")))?;
     changed.set("status.certificate", STANDARD.encode(pem));
     write.edit(Part::Status, &|stored| stored.clone_from(&changed)).await?;
     tracing::info!(request = write.target.name, user = verified.common_name(), "signed a certificate");

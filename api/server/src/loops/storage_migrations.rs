@@ -1,5 +1,6 @@
-//! Runs StorageVersionMigrations, the oldest first. A migration updates each object of a resource without changing it. The write path
-//! then stores those that have an old version or an old encryption key, and leaves the others alone. So a new leader can start again.
+//! Runs StorageVersionMigrations, the oldest first. A migration updates each object of a resource without changing it. The write
+//! path then stores those that have an old version or an old encryption key, and leaves the others alone. So a new leader can
+//! start again.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,7 +15,7 @@ use trireme_kinds::{
 use trireme_schema::json::Json;
 
 use super::changes::Changes;
-use crate::{ApiServer, caller::context::RequestContext, objects::target::Target, write::Write};
+use crate::{ApiServer, caller::context::RequestContext, objects::target::WriteTarget, write::Write};
 
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// How often the write of one object is tried. A webhook that is being restarted must not fail the migration.
@@ -32,7 +33,7 @@ pub async fn run(server: &ApiServer, context: &RequestContext) {
                 break;
             };
             let Some(resource) = server.objects.resource(BuiltIn::StorageVersionMigrations) else { return };
-            let write = Write::own(&server.writer, context, Target::of_cached(resource, cached));
+            let write = Write::own(&server.writer, context, WriteTarget::of_cached(resource, cached));
             if let Err(status) = run_one(server, &write, &migration).await {
                 tracing::warn!(name = write.target.name, %status, "failed to run a StorageVersionMigration; retrying");
                 tokio::time::sleep(RETRY_DELAY).await;
@@ -79,29 +80,29 @@ async fn migrate(server: &ApiServer, context: &RequestContext, wanted: &Value) -
     let name = [wanted["resource"].text(), wanted["group"].text()].join(".");
     let name = name.trim_end_matches('.');
     // Before the resource, so that a change of the storage version in between is noticed.
-    let definition = server.objects.cached(BuiltIn::CustomResourceDefinitions, name).map(|definition| definition.value());
+    let crd = server.objects.cached(BuiltIn::CustomResourceDefinitions, name).map(|crd| crd.value());
     let resource =
         stored_resource(server, wanted).ok_or_else(|| format!("the resource {name} is not served, or is not stored"))?;
     let cache = server.objects.refreshed_cache(&resource).await.map_err(|status| status.message)?;
     for object in cache.snapshot(server.objects.caches().applied()).objects.values() {
-        let write = Write::own(&server.writer, context, Target::of_cached(&resource, object));
+        let write = Write::own(&server.writer, context, WriteTarget::of_cached(&resource, object));
         edit_with_retries(&write, Part::Main, &|_| {})
             .await
             .map_err(|status| format!("failed to write {}: {}", object.path, status.message))?;
     }
-    let (Some(definition), Some(definitions)) = (definition, server.objects.resource(BuiltIn::CustomResourceDefinitions)) else {
+    let (Some(crd), Some(crds)) = (crd, server.objects.resource(BuiltIn::CustomResourceDefinitions)) else {
         return Ok(());
     };
     // Only then can the old versions be removed from the CRD.
     let forget_old_versions = |stored: &mut Value| {
-        let is_unchanged = ["metadata.uid", "metadata.generation"].iter().all(|path| stored.at(path) == definition.at(path));
-        let storage = definition.at("spec.versions").items().iter().find(|version| version["storage"].flag());
+        let is_unchanged = ["metadata.uid", "metadata.generation"].iter().all(|path| stored.at(path) == crd.at(path));
+        let storage = crd.at("spec.versions").items().iter().find(|version| version["storage"].flag());
         if is_unchanged && let Some(storage) = storage {
             stored.set("status.storedVersions", json!([storage["name"]]));
         }
     };
     let write =
-        Write::own(&server.writer, context, Target { resource: definitions.clone(), namespace: None, name: name.to_owned() });
+        Write::own(&server.writer, context, WriteTarget { resource: crds.clone(), namespace: None, name: name.to_owned() });
     edit_with_retries(&write, Part::Status, &forget_old_versions)
         .await
         .map_err(|status| format!("failed to update the CRD: {}", status.message))

@@ -1,4 +1,5 @@
-//! Puts a token into each Secret of the type `kubernetes.io/service-account-token`, and deletes the Secret when its account is gone.
+//! Puts a token into each Secret of the type `kubernetes.io/service-account-token`, and deletes the Secret when its account is
+//! gone.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -19,7 +20,7 @@ use crate::{
     objects::{
         cache::{CachedObject, Filter, ResourceCache},
         keys, metadata,
-        target::Target,
+        target::WriteTarget,
     },
     query::Query,
     verbs::delete::{DeleteOptions, delete_object},
@@ -165,7 +166,7 @@ impl Controller<'_> {
     fn write(&self, resource: &Arc<Resource>, object: &CachedObject) -> Write<'_> {
         let namespace = object.namespace().map(str::to_owned);
         let name = object.name().to_owned();
-        Write::own(&self.server.writer, self.context, Target { resource: resource.clone(), namespace, name })
+        Write::own(&self.server.writer, self.context, WriteTarget { resource: resource.clone(), namespace, name })
     }
 }
 

@@ -10,7 +10,7 @@ use trireme_schema::json::Json;
 use crate::{
     ApiServer,
     caller::context::RequestContext,
-    objects::target::Target,
+    objects::target::WriteTarget,
     verbs::delete::{DeleteOptions, delete_object},
     write::Write,
 };
@@ -32,7 +32,7 @@ pub async fn publish_serving_ca(server: &ApiServer, context: &RequestContext) {
             publish(server, context, SERVING_SIGNER, digest, roots).await?;
             for bundle in server.objects.all_cached(BuiltIn::ClusterTrustBundles, None) {
                 if bundle.name().strip_prefix(&prefix).is_some_and(|other| other != digest) {
-                    let write = Write::own(&server.writer, context, Target::of_cached(resource, &bundle));
+                    let write = Write::own(&server.writer, context, WriteTarget::of_cached(resource, &bundle));
                     delete_object(write, DeleteOptions::default()).await?;
                 }
             }
@@ -61,7 +61,7 @@ pub async fn publish(
     let name = bundle_name(signer, suffix);
     let stored = server.objects.cached(BuiltIn::ClusterTrustBundles, &name).map(|stored| stored.value());
     let wanted = json!({ "metadata": { "name": name }, "spec": { "signerName": signer, "trustBundle": roots } });
-    let write = Write::own(&server.writer, context, Target { resource: resource.clone(), namespace: None, name });
+    let write = Write::own(&server.writer, context, WriteTarget { resource: resource.clone(), namespace: None, name });
     match stored {
         None => write.create_if_missing(wanted).await,
         Some(stored) if stored["spec"] == wanted["spec"] => Ok(()),

@@ -1,4 +1,5 @@
-//! `custom.metrics.k8s.io`: what pods export for Prometheus. The metric of another object is the sum over the pods that it selects.
+//! `custom.metrics.k8s.io`: what pods export for Prometheus. The metric of another object is the sum over the pods that it
+//! selects.
 
 use std::sync::{Arc, LazyLock};
 
@@ -56,7 +57,7 @@ struct MetricRequest {
 
 /// # Errors
 /// 404 if no object has the metric, or 503 if the reason is a ready pod that cannot be scraped.
-pub async fn answer(
+pub async fn respond(
     api: &Arc<MetricsApi>,
     context: &RequestContext,
     method: &Method,

@@ -97,8 +97,8 @@ impl Exporters {
 async fn ask_node(api: &MetricsApi, node: &str, query: &str, exporters: &mut [&mut Exporter]) {
     let _call = api.custom_calls.acquire().await;
     let uids = exporters.iter().map(|exporter| exporter.uid.as_str()).collect::<Vec<_>>().join(",");
-    let Some(answer) = agents::get(api, node, &format!("/podMetrics?{query}&uids={uids}")).await else { return };
-    let parse = move || serde_json::from_slice::<Vec<Scraped>>(&answer).unwrap_or_default();
+    let Some(response) = agents::get(api, node, &format!("/podMetrics?{query}&uids={uids}")).await else { return };
+    let parse = move || serde_json::from_slice::<Vec<Scraped>>(&response).unwrap_or_default();
     let results = api.limits.work_pool().run(CallerClass::Nodes, parse).await;
     for (exporter, scraped) in exporters.iter_mut().zip(results) {
         exporter.scraped = scraped.map_err(|why| shortened(&why, FAILURE_LIMIT_BYTES).to_owned());

@@ -1,6 +1,6 @@
 //! `metrics.k8s.io` and `custom.metrics.k8s.io`. A master asks the node agents when a client asks it, and stores nothing.
 //!
-//! Invariant: the answer of a node counts only for that node, and for the pods that are bound to it.
+//! Invariant: the response of a node counts only for that node, and for the pods that are bound to it.
 //!
 //! Invariant: masters call no node while no client asks. The agents compute the rates, and scrape their own pods.
 

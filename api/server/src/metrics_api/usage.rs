@@ -16,27 +16,27 @@ use super::{
 };
 use crate::{
     http::{
-        answer::{Answer, ListAnswer},
         request::ApiRequest,
+        response::{ApiResponse, ListResponse},
     },
     limits::caller_class::CallerClass,
     objects::cache::{CachedObject, Filter},
 };
 
-/// An answer is kept the longer the more nodes are being asked, so that a master makes at most about 300 calls in a second.
+/// A response is kept the longer the more nodes are being asked, so that a master makes at most about 300 calls in a second.
 const KEPT_PER_NODE: Duration = Duration::from_millis(3);
 const KEPT_AT_LEAST: Duration = Duration::from_secs(3);
 
-pub async fn get(api: &Arc<MetricsApi>, request: &ApiRequest) -> Result<Answer, Status> {
+pub async fn get(api: &Arc<MetricsApi>, request: &ApiRequest) -> Result<ApiResponse, Status> {
     let name = request.object_name()?;
     let found = measure(api, request).await?.pop().ok_or_else(|| Status::not_found(&request.resource, name))?;
-    Ok(Answer::object(200, &request.resource, found.json.clone()))
+    Ok(ApiResponse::object(200, &request.resource, found.json.clone()))
 }
 
-pub async fn list(api: &Arc<MetricsApi>, request: &ApiRequest) -> Result<Answer, Status> {
+pub async fn list(api: &Arc<MetricsApi>, request: &ApiRequest) -> Result<ApiResponse, Status> {
     let resource = request.resource.clone();
     let objects = measure(api, request).await?;
-    Ok(Answer::List(ListAnswer { resource, objects, revision: Default::default(), continue_token: None, remaining: None }))
+    Ok(ApiResponse::List(ListResponse { resource, objects, revision: Default::default(), continue_token: None, remaining: None }))
 }
 
 /// The node of a pod, or the name of a node.
@@ -85,8 +85,8 @@ async fn fetch_and_keep(api: Arc<MetricsApi>, node: Arc<CachedObject>, result: w
 
 async fn fetch(api: &MetricsApi, node: Arc<CachedObject>) -> Option<NodeUsage> {
     let _call = api.usage_calls.acquire().await;
-    let answer = agents::get(api, node.name(), "/stats/summary?only_cpu_and_memory=true").await?;
+    let response = agents::get(api, node.name(), "/stats/summary?only_cpu_and_memory=true").await?;
     let pods = api.objects.cache_of(BuiltIn::Pods)?.on_node(node.name());
     let now = api.objects.now();
-    api.limits.work_pool().run(CallerClass::Nodes, move || summary::read(&answer, &node, &pods, now)).await
+    api.limits.work_pool().run(CallerClass::Nodes, move || summary::read(&response, &node, &pods, now)).await
 }

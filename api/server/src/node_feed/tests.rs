@@ -11,7 +11,7 @@ use super::*;
 const TINY: LogLimits = LogLimits { batch_bytes: 4, small_bytes: 200, deletions: 1 };
 
 #[derive(Clone, Debug)]
-enum Step {
+enum Operation {
     /// One transaction: for each object its new projection, or its deletion.
     Write(BTreeMap<u8, Option<u8>>),
     Publish(usize),
@@ -20,18 +20,18 @@ enum Step {
     Read,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = Operation> {
     prop_oneof![
-        6 => prop::collection::btree_map(0..6u8, prop::option::weighted(0.6, 0..3u8), 1..3).prop_map(Step::Write),
-        5 => (0..2usize).prop_map(Step::Publish),
-        1 => (0..2usize).prop_map(Step::Refill),
-        1 => (0..2usize).prop_map(Step::Connect),
-        8 => Just(Step::Read),
+        6 => prop::collection::btree_map(0..6u8, prop::option::weighted(0.6, 0..3u8), 1..3).prop_map(Operation::Write),
+        5 => (0..2usize).prop_map(Operation::Publish),
+        1 => (0..2usize).prop_map(Operation::Refill),
+        1 => (0..2usize).prop_map(Operation::Connect),
+        8 => Just(Operation::Read),
     ]
 }
 
 /// Projections by path.
-type State = BTreeMap<String, String>;
+type Projections = BTreeMap<String, String>;
 
 fn row(revision: usize, path: u8, projection: Option<u8>) -> Row {
     let projection = projection.map(|projection| projection.to_string());
@@ -53,17 +53,17 @@ impl Master {
 
 #[derive(Default)]
 struct Reader {
-    objects: State,
-    incomplete: Option<State>,
+    objects: Projections,
+    incomplete: Option<Projections>,
     revision: u64,
     /// The last revision of a complete state.
     known_up_to: u64,
 }
 
 impl Reader {
-    fn on_frame(&mut self, frame: &[u8], history: &[State]) {
+    fn on_frame(&mut self, frame: &[u8], history: &[Projections]) {
         match Frame::read(&mut &*frame).now_or_never().unwrap().unwrap() {
-            Frame::Restart => (self.revision, self.incomplete) = (0, Some(State::new())),
+            Frame::Restart => (self.revision, self.incomplete) = (0, Some(Projections::new())),
             Frame::Batch(batch) => {
                 assert!(batch.revision > self.revision);
                 let objects = self.incomplete.as_mut().unwrap_or(&mut self.objects);
@@ -94,13 +94,13 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1000))]
     #[test]
     fn a_reader_never_goes_back_and_ends_with_the_current_objects(steps in prop::collection::vec(step(), 0..120)) {
-        let mut history = vec![State::new()];
+        let mut history = vec![Projections::new()];
         let mut stored = BTreeMap::new();
         let mut masters = [Master::default(), Master::default()];
         let (mut reader, mut master, mut position) = (Reader::default(), 0, Position::new(0, 0));
         for step in steps {
             match step {
-                Step::Write(changes) => {
+                Operation::Write(changes) => {
                     let revision = history.len();
                     for (path, projection) in changes {
                         stored.insert(path, (revision, projection));
@@ -109,16 +109,16 @@ proptest! {
                     let existing = stored.iter().filter_map(|(path, (_, projection))| Some((path.to_string(), projection.as_ref()?.to_string())));
                     history.push(existing.collect());
                 }
-                Step::Publish(master) => _ = masters[master].publish(),
-                Step::Refill(master) => {
+                Operation::Publish(master) => _ = masters[master].publish(),
+                Operation::Refill(master) => {
                     let rows = stored.iter().map(|(path, (revision, projection))| row(*revision, *path, *projection)).collect();
                     masters[master].rows = Rows::filled(rows, history.len() as u64 - 1);
                 }
-                Step::Connect(other) => {
+                Operation::Connect(other) => {
                     let after = if reader.incomplete.is_none() { reader.revision } else { 0 };
                     (master, position) = (other, Position::new(after, masters[other].rows.head));
                 }
-                Step::Read => position.advance(&masters[master].log).into_iter().for_each(|frame| reader.on_frame(&frame, &history)),
+                Operation::Read => position.advance(&masters[master].log).into_iter().for_each(|frame| reader.on_frame(&frame, &history)),
             }
         }
         masters[master].publish();

@@ -24,7 +24,7 @@ use super::{
     encryption::{EncryptedStore, Encryption},
     read_barrier::ReadBarrier,
     store_error::status_of,
-    target::Target,
+    target::WriteTarget,
 };
 
 /// The characters of generated names: no vowels, and none that look alike (`k8s.io/apimachinery/pkg/util/rand`).
@@ -111,7 +111,7 @@ impl Objects {
         self.builtin.get(name.group(), "v1", name.plural())
     }
 
-    /// A custom kind gets a new cache when its definition changes, so call this after waiting for a revision, not before.
+    /// A custom kind gets a new cache when its CRD changes, so call this after waiting for a revision, not before.
     pub fn cache(&self, resource: &Resource) -> Result<Arc<ResourceCache>, Status> {
         self.caches.get(resource).ok_or_else(Status::unknown_path)
     }
@@ -147,14 +147,14 @@ impl Objects {
     }
 
     /// Reads an object from this member's own state, which may be behind.
-    pub async fn read_local(&self, target: &Target) -> Result<Option<KeyValue>, Status> {
+    pub async fn read_local(&self, target: &WriteTarget) -> Result<Option<KeyValue>, Status> {
         let request = RangeRequest::new(KeyRange::One(target.key().into()));
         let found = self.store.range(request).await.map_err(|error| status_of(&error))?;
         Ok(found.key_values.into_iter().next())
     }
 
     /// Reads the newest version of an object, whichever master wrote it.
-    pub async fn read_newest(&self, target: &Target) -> Result<Option<KeyValue>, Status> {
+    pub async fn read_newest(&self, target: &WriteTarget) -> Result<Option<KeyValue>, Status> {
         let revision = self.store.read_barrier().await.map_err(|error| status_of(&error))?;
         let _ = self.caches.wait_for(revision).await;
         self.read_local(target).await

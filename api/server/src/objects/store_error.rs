@@ -15,7 +15,7 @@ pub fn status_of(error: &StoreError) -> Status {
         // Only the leader's control loops are fenced, and the one that sent this is about to stop.
         StoreError::Fenced { .. } => Status::unavailable(error.to_string()),
         StoreError::Unknown(_) if planted_bug!("unknown/retry-after") => retryable(Status::timeout(error.to_string())),
-        // Not retryable: client-go repeats any request whose answer has `Retry-After`, so the write could happen twice.
+        // Not retryable: client-go repeats any request whose response has `Retry-After`, so the write could happen twice.
         StoreError::Unknown(_) => {
             Status::timeout(format!("The request did not complete in time; it may or may not have been carried out: {error}"))
         }
@@ -54,12 +54,12 @@ mod tests {
 
     #[test]
     fn only_a_write_that_did_not_happen_invites_a_retry() {
-        let answer = |error: StoreError| {
+        let response = |error: StoreError| {
             let status = status_of(&error);
             (status.code, status.details.and_then(|details| details.retry_after_seconds))
         };
-        assert_eq!(answer(StoreError::Unknown("the leader changed".into())), (504, None));
-        assert_eq!(answer(StoreError::Unavailable("no leader".into())), (503, Some(1)));
-        assert_eq!(answer(StoreError::Busy), (429, Some(1)));
+        assert_eq!(response(StoreError::Unknown("the leader changed".into())), (504, None));
+        assert_eq!(response(StoreError::Unavailable("no leader".into())), (503, Some(1)));
+        assert_eq!(response(StoreError::Busy), (429, Some(1)));
     }
 }

@@ -12,13 +12,13 @@ use super::{keys, metadata};
 
 /// The object that a write is about.
 #[derive(Clone)]
-pub struct Target {
+pub struct WriteTarget {
     pub resource: Arc<Resource>,
     pub namespace: Option<String>,
     pub name: String,
 }
 
-impl Target {
+impl WriteTarget {
     pub fn of_cached(resource: &Arc<Resource>, object: &CachedObject) -> Self {
         Self { resource: resource.clone(), namespace: object.namespace().map(str::to_owned), name: object.name().to_owned() }
     }

@@ -23,7 +23,7 @@ pub struct NodeAgent<'a> {
 }
 
 impl NodeAgent<'_> {
-    /// Sends a request to the agent. Its answer can be an upgrade.
+    /// Sends a request to the agent. Its response can be an upgrade.
     ///
     /// # Errors
     /// When the agent does not answer, or another server has its address.

@@ -35,7 +35,7 @@ use crate::{caller::context::RequestContext, http::body::RequestBody};
 
 /// How to connect to node agents.
 pub struct NodeClientConfig {
-    /// Trusts the authority of the agents' certificates, and has this server's own certificate.
+    /// Trusts the CA of the agents' certificates, and has this server's own certificate.
     pub tls: rustls::ClientConfig,
     pub reach: NodeReach,
     /// The connections of nodes behind NAT.
@@ -126,8 +126,8 @@ impl NodeClient {
         self.connector.config().client_auth_cert_resolver.clone()
     }
 
-    /// Sends a request to the agent of `node` at `address`. Its answer can be an upgrade. Dropping the body of the answer closes
-    /// the connection.
+    /// Sends a request to the agent of `node` at `address`. Its response can be an upgrade. Dropping the body of the response
+    /// closes the connection.
     ///
     /// # Errors
     /// When the agent does not answer, or the server at the address is not the agent of this node.

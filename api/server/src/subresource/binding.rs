@@ -14,9 +14,9 @@ use crate::{
     ApiServer,
     admission::copy_topology_labels,
     http::{
-        answer::{Answer, success},
         decode_body,
         request::ApiRequest,
+        response::{ApiResponse, success},
     },
     objects::{metadata, target::Current},
     write::{Modification, Plan, Write},
@@ -26,7 +26,7 @@ use crate::{
 ///
 /// # Errors
 /// 400, 404, 409 when the pod already has a node or is being deleted, 422, and errors of the store.
-pub async fn bind(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Status> {
+pub async fn bind(server: &ApiServer, request: &ApiRequest) -> Result<ApiResponse, Status> {
     let mut write = Write::of(&server.writer, request)?;
     let mut binding = decode_body::document(request, "v1", "Binding")?;
     let given = metadata::name(&binding);

@@ -26,9 +26,9 @@ use crate::{
     ApiServer,
     admission::node_restriction,
     http::{
-        answer::{Answer, success},
         decode_body,
         request::{ApiRequest, Persistence},
+        response::{ApiResponse, success},
     },
     objects::{
         form::to_stored,
@@ -43,7 +43,7 @@ use crate::{
 ///
 /// # Errors
 /// 400, 403, 404, 409, 429 if a budget refuses, 500 if the pod has several budgets, and errors of the store.
-pub async fn evict(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Status> {
+pub async fn evict(server: &ApiServer, request: &ApiRequest) -> Result<ApiResponse, Status> {
     let from_query = request.persistence()?;
     let mut eviction = decode_body::document(request, "policy/v1", "Eviction")?;
     let name = request.object_name()?.to_owned();

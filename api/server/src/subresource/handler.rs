@@ -10,15 +10,15 @@ use crate::{
     ApiServer,
     access::authorization::Attributes,
     http::{
-        answer::Answer,
         body::{RequestBody, ResponseBody},
         request::ApiRequest,
+        response::ApiResponse,
         stream_request::StreamRequest,
     },
 };
 
 /// Answers a request after its body has been read.
-pub type DocumentHandler = for<'a> fn(&'a Arc<ApiServer>, &'a mut ApiRequest) -> BoxFuture<'a, Result<Answer, Status>>;
+pub type DocumentHandler = for<'a> fn(&'a Arc<ApiServer>, &'a mut ApiRequest) -> BoxFuture<'a, Result<ApiResponse, Status>>;
 
 /// Answers a request itself. It can stream both bodies, or take over the connection, and it has no time limit.
 pub type StreamHandler =

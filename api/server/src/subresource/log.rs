@@ -52,14 +52,14 @@ pub async fn log(server: &ApiServer, mut request: StreamRequest) -> Result<Respo
     let mut forwarded = Request::new(body::empty());
     *forwarded.uri_mut() = path.parse().map_err(|error| Status::bad_request(format!("invalid options: {error}")))?;
     let agent = server.outbound.node_agent(node)?;
-    let answer = agent.send(forwarded).await;
-    let answer = answer.map_err(|error| Status::internal(format!("Get \"https://{}{path}\": {error}", agent.address)))?;
-    if !answer.status().is_success() {
-        let code = answer.status().as_u16();
-        let text = read_start(answer.into_body()).await;
+    let reply = agent.send(forwarded).await;
+    let reply = reply.map_err(|error| Status::internal(format!("Get \"https://{}{path}\": {error}", agent.address)))?;
+    if !reply.status().is_success() {
+        let code = reply.status().as_u16();
+        let text = read_start(reply.into_body()).await;
         return Err(agent_error(&pod, &name, &container, code, String::from_utf8_lossy(&text).trim()));
     }
-    let log = body::received(answer.into_body());
+    let log = body::received(reply.into_body());
     match request.take_upgrade() {
         Some(client) => Ok(send_over_web_socket(client, &request.parts.headers, log, &server.shutdown)),
         None => {

@@ -1,5 +1,5 @@
-//! `pods/exec`, `pods/attach` and `pods/portforward`: the API server checks the request, and connects the client with the agent of
-//! the pod's node. It does not understand what they say to each other.
+//! `pods/exec`, `pods/attach` and `pods/portforward`: the API server checks the request, and connects the client with the agent
+//! of the pod's node. It does not understand what they say to each other.
 
 use http::{HeaderMap, HeaderName, Request, Response, header};
 use trireme_kinds::status::Status;
@@ -109,13 +109,13 @@ async fn connect(
         .parse()
         .map_err(|_| Status::bad_request("the options are too long for the path of a request"))?;
     *forwarded.headers_mut() = forwarded_headers(&request.parts.headers);
-    let answer = server
+    let response = server
         .outbound
         .node_agent(node)?
         .send(forwarded)
         .await
         .map_err(|error| Status::internal(format!("error dialing backend: {error}")))?;
-    upgrade::join(client, answer, &server.shutdown)
+    upgrade::join(client, response, &server.shutdown)
 }
 
 fn forwarded_headers(headers: &HeaderMap) -> HeaderMap {

@@ -24,7 +24,7 @@ use crate::{
 /// # Errors
 /// 400 for an invalid name, 403, 404 for an unknown node, and those of [`forward`].
 pub async fn node(server: &ApiServer, request: StreamRequest, body: RequestBody) -> Result<Response<ResponseBody>, Status> {
-    let target = Target::parse("node", &request)?;
+    let target = ProxyTarget::parse("node", &request)?;
     // The agent runs commands for clients that ask for an upgrade.
     if request.is_upgrade() {
         authorize_create(server, &request).await?;
@@ -49,9 +49,10 @@ pub async fn node(server: &ApiServer, request: StreamRequest, body: RequestBody)
 /// Passes a request on to a pod of a Service.
 ///
 /// # Errors
-/// 400 for an invalid name, 404 for an unknown Service, 503 for one without such a port or without pods, and those of [`forward`].
+/// 400 for an invalid name, 404 for an unknown Service, 503 for one without such a port or without pods, and those of
+/// [`forward`].
 pub async fn service(server: &ApiServer, request: StreamRequest, body: RequestBody) -> Result<Response<ResponseBody>, Status> {
-    let target = Target::parse("service", &request)?;
+    let target = ProxyTarget::parse("service", &request)?;
     server.objects.catch_up().await?;
     let destination = server.outbound.pod_of_service(request.namespace(), &target.name, &target.port)?;
     forward(&server.outbound, request, body, Backend::Server { scheme: target.scheme, destination }).await
@@ -62,21 +63,21 @@ pub async fn service(server: &ApiServer, request: StreamRequest, body: RequestBo
 /// # Errors
 /// 400 for an invalid name and for a pod without an address, 404 for an unknown pod, and those of [`forward`].
 pub async fn pod(server: &ApiServer, request: StreamRequest, body: RequestBody) -> Result<Response<ResponseBody>, Status> {
-    let target = Target::parse("pod", &request)?;
+    let target = ProxyTarget::parse("pod", &request)?;
     let pod = read(server, &request, &target.name).await?;
     let destination = Destination::of_pod(&pod, port_of_pod(&pod, &target)?)?;
     forward(&server.outbound, request, body, Backend::Server { scheme: target.scheme, destination }).await
 }
 
 /// The name in the path: `web`, `web:80` or `https:web:443`.
-struct Target {
+struct ProxyTarget {
     scheme: Scheme,
     name: String,
     /// A number, a name, or empty.
     port: String,
 }
 
-impl Target {
+impl ProxyTarget {
     fn parse(kind: &str, request: &StreamRequest) -> Result<Self, Status> {
         request.refuse_dry_run()?;
         let text = request.name();
@@ -98,7 +99,7 @@ impl Target {
 }
 
 /// The port with the given number or name. Without one, the first port of the pod, or else that of the scheme.
-fn port_of_pod(pod: &Value, target: &Target) -> Result<u16, Status> {
+fn port_of_pod(pod: &Value, target: &ProxyTarget) -> Result<u16, Status> {
     if let Ok(number) = target.port.parse() {
         return Ok(number);
     }
@@ -131,7 +132,7 @@ mod tests {
             { "name": "b", "ports": [{ "containerPort": 8080 }, { "containerPort": 9090, "name": "metrics" }] },
         ] } });
         let port = |pod: &Value, scheme, port: &str| {
-            port_of_pod(pod, &Target { scheme, name: String::new(), port: port.to_owned() }).map_err(|status| status.code)
+            port_of_pod(pod, &ProxyTarget { scheme, name: String::new(), port: port.to_owned() }).map_err(|status| status.code)
         };
         for (name, expected) in [("", Ok(8080)), ("metrics", Ok(9090)), ("81", Ok(81)), ("web", Err(503)), ("70000", Err(503))] {
             assert_eq!(port(&pod, Scheme::Http, name), expected, "{name}");

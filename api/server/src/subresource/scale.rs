@@ -20,11 +20,11 @@ use trireme_schema::{
 use crate::{
     ApiServer,
     admission::dynamic::Operation,
-    http::{answer::Answer, decode_body, request::ApiRequest},
+    http::{decode_body, request::ApiRequest, response::ApiResponse},
     objects::{
         form,
         selector_text::selector_text,
-        target::{Current, Target},
+        target::{Current, WriteTarget},
     },
     verbs::{create::check_namespace, patch::Patch, update::check_name},
     write::{Modification, Plan, Write, phases::plan_update_with_owners},
@@ -41,21 +41,21 @@ static SCALE_TYPE: LazyLock<Type> = LazyLock::new(|| types::of_kind(API_VERSION,
 ///
 /// # Errors
 /// 404 when the object does not exist, 500 when it has no replica count.
-pub async fn get(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Status> {
+pub async fn get(server: &ApiServer, request: &ApiRequest) -> Result<ApiResponse, Status> {
     let target = Write::of(&server.writer, request)?.target;
     let current = server.writer.read_newest(&target).await?.ok_or_else(|| target.not_found())?;
     let paths = paths_of(&target.resource)?;
     if !current.value.has(&paths.spec_replicas) {
         return Err(Status::internal_error(format!("the spec replicas field \".{}\" does not exist", paths.spec_replicas)));
     }
-    Ok(Answer::Value { code: 200, value: scale_of(paths, &current.value) })
+    Ok(ApiResponse::Value { code: 200, value: scale_of(paths, &current.value) })
 }
 
 /// Sets the replica count from the Scale in the body.
 ///
 /// # Errors
 /// 400, 404, 409, 422, and errors of the store.
-pub async fn update(server: &ApiServer, request: &mut ApiRequest) -> Result<Answer, Status> {
+pub async fn update(server: &ApiServer, request: &mut ApiRequest) -> Result<ApiResponse, Status> {
     write(server, Scaling::Replace(decode_body::document(request, API_VERSION, KIND)?), request).await
 }
 
@@ -63,14 +63,14 @@ pub async fn update(server: &ApiServer, request: &mut ApiRequest) -> Result<Answ
 ///
 /// # Errors
 /// 400, 404, 409, 415, 422, and errors of the store.
-pub async fn patch(server: &ApiServer, request: &mut ApiRequest) -> Result<Answer, Status> {
+pub async fn patch(server: &ApiServer, request: &mut ApiRequest) -> Result<ApiResponse, Status> {
     write(server, Scaling::Patch(Patch::read(request, Part::Main)?), request).await
 }
 
-async fn write(server: &ApiServer, mut scaling: Scaling, request: &mut ApiRequest) -> Result<Answer, Status> {
+async fn write(server: &ApiServer, mut scaling: Scaling, request: &mut ApiRequest) -> Result<ApiResponse, Status> {
     let outcome = Write::of(&server.writer, request)?.run(&mut scaling).await?;
     request.warnings.extend(outcome.warnings);
-    Ok(Answer::Value { code: 200, value: scale_of(paths_of(&request.resource)?, &form::parse(&outcome.json)?) })
+    Ok(ApiResponse::Value { code: 200, value: scale_of(paths_of(&request.resource)?, &form::parse(&outcome.json)?) })
 }
 
 enum Scaling {
@@ -144,7 +144,7 @@ impl Modification for Scaling {
     }
 }
 
-fn check(scale: &mut Value, target: &Target, paths: &ScalePaths) -> Result<(), Status> {
+fn check(scale: &mut Value, target: &WriteTarget, paths: &ScalePaths) -> Result<(), Status> {
     check_namespace(scale, target.namespace.as_deref())?;
     check_name(scale, &target.name)?;
     let findings = Findings::default();

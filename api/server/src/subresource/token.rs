@@ -21,7 +21,7 @@ use crate::{
     ApiServer,
     access::service_account::{POD_TOKEN_SECONDS, claims},
     admission::node_restriction,
-    http::{answer::Answer, decode_body, request::ApiRequest},
+    http::{decode_body, request::ApiRequest, response::ApiResponse},
     objects::{keys, metadata},
     verbs::create::check_namespace,
     write::Write,
@@ -41,7 +41,7 @@ static CLAIMED_FIELDS: LazyLock<Projection> = LazyLock::new(|| {
 
 /// # Errors
 /// 400, 403, 404, 409 for the UID of another object, 422, and errors of the store.
-pub async fn create(server: &ApiServer, request: &mut ApiRequest) -> Result<Answer, Status> {
+pub async fn create(server: &ApiServer, request: &mut ApiRequest) -> Result<ApiResponse, Status> {
     let mut body = read(server, request)?;
     server.objects.catch_up().await?;
     node_restriction::check_token_request(&server.objects, &server.access, request, &body["spec"]).await?;
@@ -65,7 +65,7 @@ pub async fn create(server: &ApiServer, request: &mut ApiRequest) -> Result<Answ
     body.set("metadata.creationTimestamp", time_text(now));
     let expiry = now + SignedDuration::from_secs(body.at(LIFETIME).int());
     body.set("status", json!({ "token": token, "expirationTimestamp": time_text(expiry) }));
-    Ok(Answer::Value { code: 201, value: body })
+    Ok(ApiResponse::Value { code: 201, value: body })
 }
 
 /// The TokenRequest in the body, with its default lifetime.
@@ -150,7 +150,7 @@ fn all_claims(server: &ApiServer, body: &Value, mut private: Value, id: &str, no
     let now = now.as_second();
     let is_for_api = audiences.texts().all(|audience| server.access.config().api_audiences.iter().any(|own| own == audience));
     let mut seconds = body.at(LIFETIME).int();
-    // The answer has the short lifetime, so the node still renews the token every hour.
+    // The response has the short lifetime, so the node still renews the token every hour.
     if config.extends_pod_tokens && seconds == POD_TOKEN_SECONDS && private.has("pod") && is_for_api {
         private.set("warnafter", now + seconds);
         seconds = EXTENDED_SECONDS;

@@ -1,4 +1,4 @@
-//! Reviews of what a user may do. The answers come from the code that judges real requests.
+//! Reviews of what a user may do. The responses come from the code that judges real requests.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use trireme_kinds::status::Status;
 use trireme_schema::json::Json;
 use trireme_transport::identity::NODE_CLIENTS;
 
-use super::reviews::{answer, read};
+use super::reviews::{read, respond};
 use crate::{
     ApiServer,
     access::authorization::{
@@ -15,7 +15,7 @@ use crate::{
         rbac::{Held, describe_missing},
     },
     caller::user::UserInfo,
-    http::{answer::Answer, request::ApiRequest},
+    http::{request::ApiRequest, response::ApiResponse},
     limits::caller_class::CallerClass,
 };
 
@@ -23,7 +23,7 @@ use crate::{
 const RULES_LIMIT_BYTES: usize = 1024 * 1024;
 
 /// `kubectl auth can-i --list`
-pub async fn rules(server: &ApiServer, request: &mut ApiRequest) -> Result<Answer, Status> {
+pub async fn rules(server: &ApiServer, request: &mut ApiRequest) -> Result<ApiResponse, Status> {
     let mut review = read(server, request).await?;
     let namespace = review.remove_at("spec.namespace").ok_or_else(|| Status::bad_request("no namespace on request"))?;
     review.set("metadata", json!({}));
@@ -45,7 +45,7 @@ pub async fn rules(server: &ApiServer, request: &mut ApiRequest) -> Result<Answe
     if let Some(errors) = describe_missing(&errors) {
         status.set("evaluationError", errors);
     }
-    Ok(answer(review, status))
+    Ok(respond(review, status))
 }
 
 fn list_rules(held: &Held) -> Value {
@@ -64,7 +64,7 @@ fn list_rules(held: &Held) -> Value {
 }
 
 /// `kubectl auth can-i`, and the same question about another user.
-pub async fn access(server: &ApiServer, request: &mut ApiRequest) -> Result<Answer, Status> {
+pub async fn access(server: &ApiServer, request: &mut ApiRequest) -> Result<ApiResponse, Status> {
     let review = read(server, request).await?;
     let (spec, asked) = (&review["spec"], review.at("spec.resourceAttributes"));
     let user = if request.resource.kind == "SelfSubjectAccessReview" { request.context.user.clone() } else { subject(spec) };
@@ -86,24 +86,24 @@ pub async fn access(server: &ApiServer, request: &mut ApiRequest) -> Result<Answ
         },
     };
     if is_master_calling_a_kubelet(&user, &attributes) {
-        return Ok(answer(review, json!({ "allowed": true, "reason": "masters may use the API of a kubelet" })));
+        return Ok(respond(review, json!({ "allowed": true, "reason": "masters may use the API of a kubelet" })));
     }
     let decision = server.access.authorize(&user, &attributes).await;
     let mut status = match &decision {
         // Callers remember answers, so they must ask another master instead.
         Decision::Failed(status) if status.code != 500 => return Err(status.clone()),
-        Decision::Failed(status) => return Ok(answer(review, json!({ "allowed": false, "evaluationError": status.message }))),
+        Decision::Failed(status) => return Ok(respond(review, json!({ "allowed": false, "evaluationError": status.message }))),
         Decision::Deny(_) => json!({ "allowed": false, "denied": true }),
         _ => json!({ "allowed": decision.is_allowed() }),
     };
     if let Some(reason) = Some(decision.reason()).filter(|reason| !reason.is_empty()) {
         status.set("reason", reason);
     }
-    Ok(answer(review, status))
+    Ok(respond(review, status))
 }
 
 /// A stock kubelet asks whether its caller may use a subresource of its Node. A role binding would answer that too, but it would
-/// also give the masters' certificate rights in this API, and a node can point that certificate at any address.
+/// also give the masters' certificate permissions in this API, and a node can point that certificate at any address.
 fn is_master_calling_a_kubelet(user: &UserInfo, asked: &Attributes<'_>) -> bool {
     const KUBELET_API: [&str; 7] = ["configz", "healthz", "log", "metrics", "pods", "proxy", "stats"];
     user.is_in(NODE_CLIENTS) && asked.group.is_empty() && asked.resource == "nodes" && KUBELET_API.contains(&asked.subresource)

@@ -9,27 +9,27 @@ use trireme_kinds::status::Status;
 use crate::{
     ApiServer, health,
     http::{
-        answer::{Answer, ListAnswer},
         request::ApiRequest,
+        response::{ApiResponse, ListResponse},
     },
     objects::cache::{CachedObject, Filter},
 };
 
-pub async fn get(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Status> {
+pub async fn get(server: &ApiServer, request: &ApiRequest) -> Result<ApiResponse, Status> {
     let name = request.object_name()?;
     match components(server).await.find(|component| component.name() == name) {
-        Some(component) => Ok(Answer::object(200, &request.resource, component.json)),
+        Some(component) => Ok(ApiResponse::object(200, &request.resource, component.json)),
         None => {
             Err(Status { message: format!("componentstatus {name:?} not found"), ..Status::not_found(&request.resource, name) })
         }
     }
 }
 
-pub async fn list(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Status> {
+pub async fn list(server: &ApiServer, request: &ApiRequest) -> Result<ApiResponse, Status> {
     let filter = Filter::parse(&request.resource, None, None, &request.query)?;
     let objects = components(server).await.filter(|component| filter.matches(component)).map(Arc::new).collect();
     let resource = request.resource.clone();
-    Ok(Answer::List(ListAnswer { resource, objects, revision: Default::default(), continue_token: None, remaining: None }))
+    Ok(ApiResponse::List(ListResponse { resource, objects, revision: Default::default(), continue_token: None, remaining: None }))
 }
 
 async fn components(server: &ApiServer) -> impl Iterator<Item = CachedObject> {

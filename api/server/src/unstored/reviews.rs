@@ -1,4 +1,4 @@
-//! Reviews: who a caller is, and whose a token is. The answers come from the code that judges real requests.
+//! Reviews: who a caller is, and whose a token is. The responses come from the code that judges real requests.
 
 use serde_json::{Value, json};
 use trireme_kinds::{registry::Part, status::Status, validation::Findings};
@@ -7,7 +7,7 @@ use trireme_schema::json::{Json, time_text};
 use crate::{
     ApiServer,
     access::authentication::authenticator::TokenError,
-    http::{answer::Answer, decode_body, request::ApiRequest},
+    http::{decode_body, request::ApiRequest, response::ApiResponse},
     verbs::create::check_namespace,
     write::{Write, phases},
 };
@@ -27,20 +27,20 @@ pub async fn read(server: &ApiServer, request: &mut ApiRequest) -> Result<Value,
     findings.into_result().map(|_| review).map_err(|errors| Status::invalid(&request.resource, "", &errors))
 }
 
-pub fn answer(mut review: Value, status: Value) -> Answer {
+pub fn respond(mut review: Value, status: Value) -> ApiResponse {
     review.set("status", status);
-    Answer::Value { code: 201, value: review }
+    ApiResponse::Value { code: 201, value: review }
 }
 
 /// `kubectl auth whoami`
-pub async fn identity(server: &ApiServer, request: &mut ApiRequest) -> Result<Answer, Status> {
+pub async fn identity(server: &ApiServer, request: &mut ApiRequest) -> Result<ApiResponse, Status> {
     let mut review = read(server, request).await?;
     review.set("metadata", json!({ "creationTimestamp": time_text(server.objects.now()) }));
-    Ok(answer(review, json!({ "userInfo": request.context.user.to_json() })))
+    Ok(respond(review, json!({ "userInfo": request.context.user.to_json() })))
 }
 
 /// Whose token this is, if it is valid for one of the audiences.
-pub async fn token(server: &ApiServer, request: &mut ApiRequest) -> Result<Answer, Status> {
+pub async fn token(server: &ApiServer, request: &mut ApiRequest) -> Result<ApiResponse, Status> {
     let review = read(server, request).await?;
     if !review.has("spec.token") {
         return Err(Status::bad_request("token is required for TokenReview in authentication"));
@@ -55,5 +55,5 @@ pub async fn token(server: &ApiServer, request: &mut ApiRequest) -> Result<Answe
         Err(TokenError::Invalid(why)) => json!({ "user": {}, "error": why }),
         Err(busy) => return Err(busy.into()),
     };
-    Ok(answer(review, status))
+    Ok(respond(review, status))
 }

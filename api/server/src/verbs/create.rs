@@ -6,7 +6,7 @@ use trireme_kinds::status::Status;
 
 use crate::{
     ApiServer,
-    http::{answer::Answer, decode_body, request::ApiRequest},
+    http::{decode_body, request::ApiRequest, response::ApiResponse},
     objects::{metadata, target::Current},
     write::{Modification, Plan, Write, phases::plan_create},
 };
@@ -17,7 +17,7 @@ const NAME_ATTEMPTS: usize = 8;
 ///
 /// # Errors
 /// 400, 403, 404 (no such namespace), 409 (the object exists), 415, 422, and errors of the store.
-pub async fn create(server: &ApiServer, request: &mut ApiRequest) -> Result<Answer, Status> {
+pub async fn create(server: &ApiServer, request: &mut ApiRequest) -> Result<ApiResponse, Status> {
     let mut object = decode_body::object(request)?;
     check_namespace(&mut object, request.namespace.as_deref())?;
     let given = metadata::name(&object);
@@ -28,7 +28,7 @@ pub async fn create(server: &ApiServer, request: &mut ApiRequest) -> Result<Answ
         write.target.name =
             if given.is_empty() && !base.is_empty() { server.objects.generate_name(base) } else { given.to_owned() };
         match write.run(&mut Creation { object: &object }).await {
-            Ok(outcome) => return Ok(outcome.into_answer(request)),
+            Ok(outcome) => return Ok(outcome.into_response(request)),
             Err(status) if status.is_already_exists() && given.is_empty() && attempts_left > 1 => attempts_left -= 1,
             Err(status) => return Err(status),
         }

@@ -16,15 +16,15 @@ use crate::{
     ApiServer,
     admission::dynamic::{Operation, Options, Request},
     http::{
-        answer::{Answer, success},
         decode_body,
         request::{ApiRequest, Persistence, invalid_options, persistence},
+        response::{ApiResponse, success},
     },
     objects::{
         metadata,
-        target::{Current, Target, TransactionExtras},
+        target::{Current, TransactionExtras, WriteTarget},
     },
-    write::{Change, Effect, Modification, Plan, Write, WriteKind, WriteOutcome, loop_rights::authorize_loop},
+    write::{Change, Effect, Modification, Plan, Write, WriteKind, WriteOutcome, loop_permissions::authorize_loop},
 };
 
 const KIND: &str = "DeleteOptions";
@@ -163,7 +163,7 @@ fn propagation(orphan_dependents: Option<bool>, policy: Option<&str>) -> Result<
 ///
 /// # Errors
 /// 400, 404, 409 (a precondition failed), and errors of the store.
-pub async fn delete(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Status> {
+pub async fn delete(server: &ApiServer, request: &ApiRequest) -> Result<ApiResponse, Status> {
     let options = DeleteOptions::parse(request)?;
     let WriteOutcome { effect, json, .. } = delete_object(Write::of(&server.writer, request)?, options).await?;
     if effect == Effect::Removed && !request.resource.policy.delete_returns_object {
@@ -174,7 +174,7 @@ pub async fn delete(server: &ApiServer, request: &ApiRequest) -> Result<Answer, 
         }
         return Ok(success(200, Some(details)));
     }
-    Ok(Answer::object(200, &request.resource, json))
+    Ok(ApiResponse::object(200, &request.resource, json))
 }
 
 /// Deletes one object with these options.
@@ -223,7 +223,7 @@ impl Modification for DeleteObject {
     }
 }
 
-fn check_preconditions(options: &DeleteOptions, target: &Target, current: &Current) -> Result<(), Status> {
+fn check_preconditions(options: &DeleteOptions, target: &WriteTarget, current: &Current) -> Result<(), Status> {
     let actual = metadata::text(&current.value, "uid");
     if let Some(uid) = options.uid.as_deref().filter(|uid| *uid != actual) {
         let why = format!(
@@ -274,7 +274,7 @@ fn plan_deletion(resource: &Resource, object: &Value, options: &DeleteOptions, n
             *generation = generation.int().saturating_add(1).into();
         }
     }
-    // The answer shows a pod as marked even if its grace period is zero.
+    // The response shows a pod as marked even if its grace period is zero.
     if deletion == (Deletion::Graceful { seconds: 0 }) && !has_finalizers { Change::Remove(object) } else { Change::Put(object) }
 }
 

@@ -13,10 +13,10 @@ use super::{
 use crate::{
     ApiServer,
     http::{
-        answer::{Answer, ListAnswer},
         request::ApiRequest,
+        response::{ApiResponse, ListResponse},
     },
-    objects::{cache::Filter, target::Target},
+    objects::{cache::Filter, target::WriteTarget},
     write::Write,
 };
 
@@ -27,15 +27,15 @@ const CONCURRENT_DELETIONS: usize = 16;
 /// # Errors
 /// The errors of list and delete. Stops after the first object that cannot be deleted. An object that no longer exists is no
 /// error.
-pub async fn delete_collection(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Status> {
+pub async fn delete_collection(server: &ApiServer, request: &ApiRequest) -> Result<ApiResponse, Status> {
     let options = DeleteOptions::parse(request)?;
     let list_options = ListOptions::parse(&request.query, false)?;
     let filter = Filter::parse(&request.resource, request.namespace.as_deref(), None, &request.query)?;
-    let selected: ListAnswer = list::collect(server, request, &list_options, &filter).await?;
-    let targets: Vec<Target> = selected
+    let selected: ListResponse = list::collect(server, request, &list_options, &filter).await?;
+    let targets: Vec<WriteTarget> = selected
         .objects
         .iter()
-        .map(|object| Target {
+        .map(|object| WriteTarget {
             resource: Arc::clone(&request.resource),
             namespace: object.namespace().map(str::to_owned),
             name: object.name().to_owned(),
@@ -55,5 +55,5 @@ pub async fn delete_collection(server: &ApiServer, request: &ApiRequest) -> Resu
             }
         }
     }
-    Ok(Answer::List(selected))
+    Ok(ApiResponse::List(selected))
 }

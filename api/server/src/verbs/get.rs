@@ -6,7 +6,7 @@ use super::list_options::parse_revision;
 use crate::{
     ApiServer,
     conversion::Converter,
-    http::{answer::Answer, request::ApiRequest},
+    http::{request::ApiRequest, response::ApiResponse},
     objects::{form::Format, keys, store_error::too_large_resource_version},
 };
 
@@ -14,7 +14,7 @@ use crate::{
 ///
 /// # Errors
 /// 404 when the object does not exist, 400 for an invalid resourceVersion, and errors of the store.
-pub async fn get(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Status> {
+pub async fn get(server: &ApiServer, request: &ApiRequest) -> Result<ApiResponse, Status> {
     let name = request.object_name()?;
     match parse_revision(request.query.get("resourceVersion"))? {
         None => {
@@ -33,5 +33,5 @@ pub async fn get(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Sta
     if let Some(converter) = Converter::of(&server.conversions, &request.resource) {
         converter.replace(vec![&mut object]).await?;
     }
-    Ok(Answer::object(200, &request.resource, object.form(&request.resource, Format::Json)?))
+    Ok(ApiResponse::object(200, &request.resource, object.form(&request.resource, Format::Json)?))
 }

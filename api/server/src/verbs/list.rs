@@ -9,8 +9,8 @@ use super::list_options::{ContinueToken, ListOptions, RevisionMatch};
 use crate::{
     ApiServer,
     http::{
-        answer::{Answer, ListAnswer},
         request::ApiRequest,
+        response::{ApiResponse, ListResponse},
     },
     objects::{
         cache::{CachedObject, Filter, Snapshot},
@@ -28,10 +28,10 @@ const INCONSISTENT_CONTINUE: &str = "The provided continue parameter is too old 
 ///
 /// # Errors
 /// 400 for invalid parameters, 410 for a revision that has been compacted, and errors of the store.
-pub async fn list(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Status> {
+pub async fn list(server: &ApiServer, request: &ApiRequest) -> Result<ApiResponse, Status> {
     let options = ListOptions::parse(&request.query, false)?;
     let filter = Filter::parse(&request.resource, request.namespace.as_deref(), None, &request.query)?;
-    collect(server, request, &options, &filter).await.map(Answer::List)
+    collect(server, request, &options, &filter).await.map(ApiResponse::List)
 }
 
 /// Lists the objects for these options.
@@ -43,7 +43,7 @@ pub async fn collect(
     request: &ApiRequest,
     options: &ListOptions,
     filter: &Filter,
-) -> Result<ListAnswer, Status> {
+) -> Result<ListResponse, Status> {
     if let Some(token) = &options.continue_token {
         if options.revision.is_some_and(|revision| revision.0 > 0) {
             return Err(Status::bad_request("specifying resource version is not allowed when using continue"));
@@ -90,7 +90,7 @@ async fn page_at(
     options: &ListOptions,
     filter: &Filter,
     revision: Revision,
-) -> Result<ListAnswer, Status> {
+) -> Result<ListResponse, Status> {
     server
         .objects
         .caches()
@@ -120,7 +120,7 @@ async fn page_of(
     options: &ListOptions,
     filter: &Filter,
     snapshot: &Snapshot,
-) -> Result<ListAnswer, Status> {
+) -> Result<ListResponse, Status> {
     let revision = snapshot.revision;
     // resourceVersion=0 has no pages, as in Kubernetes (`computeListLimit` in `k8s.io/apiserver/pkg/storage/cacher`).
     let has_pages = options.revision != Some(Revision(0));
@@ -137,21 +137,21 @@ async fn page_of(
         (None, None, None) => (snapshot.objects.len() - objects.len()) as u64,
         _ => snapshot.iter(filter.namespace.as_deref(), Some(&last.path)).count() as u64,
     });
-    Ok(answer(request, objects, revision, is_cut, remaining))
+    Ok(respond(request, objects, revision, is_cut, remaining))
 }
 
-fn answer(
+fn respond(
     request: &ApiRequest,
     objects: Vec<Arc<CachedObject>>,
     revision: Revision,
     is_cut: bool,
     remaining: Option<u64>,
-) -> ListAnswer {
+) -> ListResponse {
     let continue_token = match objects.last() {
         Some(last) if is_cut => {
             Some(ContinueToken { revision: Some(revision), after: last.path.to_string(), remaining }.encode())
         }
         _ => None,
     };
-    ListAnswer { resource: request.resource.clone(), objects, revision, continue_token, remaining }
+    ListResponse { resource: request.resource.clone(), objects, revision, continue_token, remaining }
 }

@@ -19,10 +19,10 @@ use super::{apply::Apply, create::check_namespace, update::check_name};
 use crate::{
     ApiServer,
     http::{
-        answer::Answer,
         decode_body,
         negotiate::MediaType,
         request::{ApiRequest, FieldValidation, invalid_options},
+        response::ApiResponse,
     },
     objects::target::Current,
     write::{Modification, Plan, Write, phases::plan_update},
@@ -37,14 +37,14 @@ const APPLY: &str = "application/apply-patch+yaml";
 ///
 /// # Errors
 /// 400, 403, 404, 409, 415, 422, and errors of the store.
-pub async fn patch(server: &ApiServer, request: &mut ApiRequest, part: Part) -> Result<Answer, Status> {
+pub async fn patch(server: &ApiServer, request: &mut ApiRequest, part: Part) -> Result<ApiResponse, Status> {
     let mut patch = Patch::read(request, part)?;
     let modification: &mut dyn Modification = match &mut patch {
         Patch::Apply(apply) => apply,
         Patch::Edit(edit) => edit,
     };
     let outcome = Write::of(&server.writer, request)?.run(modification).await?;
-    Ok(outcome.into_answer(request))
+    Ok(outcome.into_response(request))
 }
 
 pub enum Patch {

@@ -9,7 +9,7 @@ use super::create::check_namespace;
 use crate::{
     ApiServer,
     access::authorization::Attributes,
-    http::{answer::Answer, decode_body, request::ApiRequest},
+    http::{decode_body, request::ApiRequest, response::ApiResponse},
     objects::{metadata, target::Current},
     write::{
         Modification, Plan, Write,
@@ -21,12 +21,12 @@ use crate::{
 ///
 /// # Errors
 /// 400, 403, 404, 409 (the object has changed), 415, 422, and errors of the store.
-pub async fn update(server: &ApiServer, request: &mut ApiRequest, part: Part) -> Result<Answer, Status> {
+pub async fn update(server: &ApiServer, request: &mut ApiRequest, part: Part) -> Result<ApiResponse, Status> {
     let mut object = decode_body::object(request)?;
     check_namespace(&mut object, request.namespace.as_deref())?;
     check_name(&object, request.object_name()?)?;
     let outcome = Write::of(&server.writer, request)?.run(&mut Replacement { request, object: Some(object), part }).await?;
-    Ok(outcome.into_answer(request))
+    Ok(outcome.into_response(request))
 }
 
 pub fn check_name(object: &Value, name: &str) -> Result<(), Status> {

@@ -16,7 +16,7 @@ use crate::{
     caller::context::Origin,
     conversion::UnconvertedEvents,
     fairness::give_up_seat_if_slow,
-    http::{answer::Answer, body, request::ApiRequest, table::IncludeObject, watch_frames::WatchFrames},
+    http::{body, request::ApiRequest, response::ApiResponse, table::IncludeObject, watch_frames::WatchFrames},
     limits::{stream_limit::StreamPermit, unsent::Unsent},
     objects::{
         cache::{CachedObject, ChangeKind, Delivery, Filter, ResourceCache, SubscribeError, Subscription, TryNext, WatchEvent},
@@ -46,7 +46,7 @@ const BATCH_BYTES: usize = 32 * 1024;
 /// # Errors
 /// 400 or 422 for invalid parameters, 429 when too many watches are open, 504 for a resourceVersion that this server does not
 /// reach in time.
-pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answer, Status> {
+pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<ApiResponse, Status> {
     let options = ListOptions::parse(&request.query, true)?;
     let filter = Filter::parse(&request.resource, request.namespace.as_deref(), request.name.as_deref(), &request.query)?;
     let include = IncludeObject::parse(request.query.get("includeObject"))?;
@@ -58,9 +58,9 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answ
     let send_state = options.initial_events == Some(InitialEvents::Sent);
     let start = choose_start(server, &options, send_state).await?;
     let cache = server.objects.refreshed_cache(&request.resource).await?;
-    if !request.resource.has_definition_of(cache.resource()) {
+    if !request.resource.has_crd_of(cache.resource()) {
         // The CRD has changed since the request began. The client watches again, as after any such change.
-        return Ok(Answer::Stream { content_type, body: body::empty() });
+        return Ok(ApiResponse::Stream { content_type, body: body::empty() });
     }
     let mut initial = None;
     let cache_filter = filter.before_conversion(&request.resource);
@@ -80,7 +80,7 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answ
             Ok(subscription) => (subscription, revision),
             Err(SubscribeError::TooOld { requested, oldest }) => {
                 frames.add_error(&Status::expired(format!("too old resource version: {requested} ({oldest})")));
-                return Ok(Answer::Stream { content_type, body: body::full(frames.encoded.pop().unwrap_or_default()) });
+                return Ok(ApiResponse::Stream { content_type, body: body::full(frames.encoded.pop().unwrap_or_default()) });
             }
         },
     };
@@ -102,7 +102,7 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answ
         _permit: permit,
     };
     let chunks = stream::unfold(running, |mut running| async move { running.next().await.map(|chunk| (chunk, running)) });
-    Ok(Answer::Stream { content_type, body: body::stream(chunks) })
+    Ok(ApiResponse::Stream { content_type, body: body::stream(chunks) })
 }
 
 /// Without a timeout from the client, the duration is random, so that watches which began together do not end together.

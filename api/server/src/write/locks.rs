@@ -1,10 +1,10 @@
-//! The locks that one write holds, so that it does not lose one race after another. They only reduce conflicts on this server. The
-//! store's comparison of revisions is what keeps writes correct.
+//! The locks that one write holds, so that it does not lose one race after another. They only reduce conflicts on this server.
+//! The store's comparison of revisions is what keeps writes correct.
 
 use tokio::sync::MutexGuard;
 
 use super::{Writer, quota_lock::QuotaLock};
-use crate::objects::target::{Target, TransactionExtras};
+use crate::objects::target::{TransactionExtras, WriteTarget};
 
 /// After this many conflicts, a write queues with the other writers of its object on this server.
 const CONFLICTS_BEFORE_QUEUE: usize = 2;
@@ -35,7 +35,7 @@ impl<'a> WriteLocks<'a> {
     }
 
     /// Locks the namespace's quotas if the write changes one. True if others came first: the plan is then out of date.
-    pub async fn waited_for_quota(&mut self, writer: &'a Writer, target: &Target, extras: &TransactionExtras) -> bool {
+    pub async fn waited_for_quota(&mut self, writer: &'a Writer, target: &WriteTarget, extras: &TransactionExtras) -> bool {
         if self.takes_none || self.quota.is_some() {
             return false;
         }

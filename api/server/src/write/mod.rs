@@ -2,7 +2,7 @@
 
 mod dynamic_admission;
 mod locks;
-pub mod loop_rights;
+pub mod loop_permissions;
 mod node_scope;
 pub mod own_writes;
 pub mod ownership;
@@ -37,15 +37,15 @@ use crate::{
     caller::context::RequestContext,
     conversion::Converter,
     http::{
-        answer::Answer,
         request::{ApiRequest, Persistence},
+        response::ApiResponse,
     },
     objects::{
         Objects, form,
         form::{Format, locally_converted_version, other_stored_version, to_stored},
         store_error::status_of,
         stored_json::with_revision,
-        target::{Current, Target, TransactionExtras},
+        target::{Current, TransactionExtras, WriteTarget},
     },
 };
 
@@ -79,7 +79,7 @@ pub struct Write<'a> {
     pub context: &'a RequestContext,
     /// The name under which the writer owns fields.
     pub manager: &'a str,
-    pub target: Target,
+    pub target: WriteTarget,
     /// The name by which the request was authorized. A POST has none.
     pub name_in_path: &'a str,
     pub persistence: Persistence,
@@ -104,9 +104,9 @@ pub enum Effect {
 }
 
 impl WriteOutcome {
-    pub fn into_answer(self, request: &mut ApiRequest) -> Answer {
+    pub fn into_response(self, request: &mut ApiRequest) -> ApiResponse {
         request.warnings.extend(self.warnings);
-        Answer::object(if self.effect == Effect::Created { 201 } else { 200 }, &request.resource, self.json)
+        ApiResponse::object(if self.effect == Effect::Created { 201 } else { 200 }, &request.resource, self.json)
     }
 }
 
@@ -117,15 +117,18 @@ impl<'a> Write<'a> {
     /// 422 for invalid options.
     pub fn of(writer: &'a Writer, request: &'a ApiRequest) -> Result<Self, Status> {
         let name_in_path = request.name.as_deref().unwrap_or_default();
-        let target =
-            Target { resource: request.resource.clone(), namespace: request.namespace.clone(), name: name_in_path.to_owned() };
+        let target = WriteTarget {
+            resource: request.resource.clone(),
+            namespace: request.namespace.clone(),
+            name: name_in_path.to_owned(),
+        };
         let manager = request.field_manager()?;
         let own = Self::own(writer, &request.context, target);
         Ok(Self { manager, name_in_path, persistence: request.persistence()?, api_request: Some(request), ..own })
     }
 
     /// A write of the server itself.
-    pub fn own(writer: &'a Writer, context: &'a RequestContext, target: Target) -> Self {
+    pub fn own(writer: &'a Writer, context: &'a RequestContext, target: WriteTarget) -> Self {
         Self {
             writer,
             context,
@@ -170,12 +173,12 @@ impl<'a> Write<'a> {
     /// Writes one object, with optimistic concurrency.
     ///
     /// It reads the object, lets `modification` plan the change (which includes admission), and sends a transaction that succeeds
-    /// only if the object still has the revision that was read. If another write came first, it plans again from the newer object,
-    /// for as long as the caller waits. If a mutating webhook renames a new object, it starts over under that name.
+    /// only if the object still has the revision that was read. If another write came first, it plans again from the newer
+    /// object, for as long as the caller waits. If a mutating webhook renames a new object, it starts over under that name.
     ///
-    /// A write that is acknowledged was planned from the very revision that it replaces. The first read is local and may be stale,
-    /// which the transaction finds out. A refusal, a dry run and a write that changes nothing send no transaction, so they are
-    /// planned from a linearizable read before they are reported.
+    /// A write that is acknowledged was planned from the very revision that it replaces. The first read is local and may be
+    /// stale, which the transaction finds out. A refusal, a dry run and a write that changes nothing send no transaction, so they
+    /// are planned from a linearizable read before they are reported.
     ///
     /// [`Modification::plan`] may be called several times, so it must not have effects of its own.
     ///
@@ -291,10 +294,10 @@ impl<'a> Write<'a> {
         object.remove_at("metadata.resourceVersion");
         *object = converter.convert(object, stored_version).await?;
         let planned = EncodedPlan::new(resource, plan, current, modification.kind(), self.context)?;
-        // The answer is converted before the write, so that an error of the webhook means that nothing was written.
+        // The response is converted before the write, so that an error of the webhook means that nothing was written.
         let with_defaults = form::convert(resource, form::parse(&planned.stored)?, stored_version)?;
-        let answer = form::to_json(&converter.convert(&with_defaults, &resource.api_version).await?);
-        Ok(EncodedPlan { converted: Some(answer.into()), ..planned })
+        let response = form::to_json(&converter.convert(&with_defaults, &resource.api_version).await?);
+        Ok(EncodedPlan { converted: Some(response.into()), ..planned })
     }
 }
 

@@ -7,12 +7,12 @@ use trireme_schema::json::Json;
 use super::plan::WriteKind;
 use crate::{
     caller::user::UserInfo,
-    objects::target::{Current, Target},
+    objects::target::{Current, WriteTarget},
 };
 
 /// # Errors
 /// 403 with Kubernetes' message.
-pub fn check(user: &UserInfo, target: &Target, current: Option<&Current>, kind: WriteKind) -> Result<(), Status> {
+pub fn check(user: &UserInfo, target: &WriteTarget, current: Option<&Current>, kind: WriteKind) -> Result<(), Status> {
     let Some(node) = user.node_name() else { return Ok(()) };
     let is_elsewhere = current.is_some_and(|current| current.value.at("spec.nodeName") != node);
     let is_deletion = kind == WriteKind::Delete;

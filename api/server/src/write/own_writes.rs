@@ -8,7 +8,7 @@ use super::phases::{plan_create, plan_update};
 use crate::{
     caller::context::{Origin, RequestContext},
     http::{decode_body, request::Persistence},
-    objects::target::{Current, Target},
+    objects::target::{Current, WriteTarget},
     write::{Modification, Plan, Write},
 };
 
@@ -30,7 +30,7 @@ impl Write<'_> {
         }
         let context = RequestContext { origin: Origin::InternalLoop, ..RequestContext::master("system:apiserver") };
         let namespace = json!({ "metadata": { "name": name } });
-        let write = Write::own(self.writer, &context, Target { resource: resource.clone(), namespace: None, name });
+        let write = Write::own(self.writer, &context, WriteTarget { resource: resource.clone(), namespace: None, name });
         write.create_if_missing(namespace).await.map_err(|status| self.target.forbidden(&status.message))?;
         objects.catch_up().await
     }

@@ -11,12 +11,12 @@ use trireme_kinds::{
 };
 use trireme_schema::managed::restore_times_if_unchanged;
 
-use super::loop_rights::authorize_loop;
+use super::loop_permissions::authorize_loop;
 use crate::{
     admission::{Draft, Plugin, dynamic::Operation},
     objects::{
         metadata,
-        target::{Current, Target},
+        target::{Current, WriteTarget},
     },
     write::{Change, Plan, Write},
 };
@@ -105,7 +105,7 @@ pub fn context<'a>(write: &'a Write<'_>, part: Part) -> Context<'a> {
 }
 
 /// Checks the resourceVersion in the update, if it has one.
-fn check_version(target: &Target, new: &Value, current: &Current) -> Result<(), Status> {
+fn check_version(target: &WriteTarget, new: &Value, current: &Current) -> Result<(), Status> {
     let given = metadata::text(new, "resourceVersion");
     if !given.is_empty() {
         let is_number = given.parse::<u64>().is_ok();

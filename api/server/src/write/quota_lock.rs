@@ -11,7 +11,7 @@ use trireme_storage::model::KeyRange;
 use super::Writer;
 use crate::objects::{
     keys,
-    target::{Target, TransactionExtras},
+    target::{TransactionExtras, WriteTarget},
 };
 
 /// The leader sees each commit first, so its queue would win every race against those of other masters. A busy queue therefore
@@ -31,7 +31,7 @@ pub struct QuotaLock<'a> {
 
 impl<'a> QuotaLock<'a> {
     /// `None` for a write that changes no quota.
-    pub async fn acquire(writer: &'a Writer, target: &Target, extras: &TransactionExtras) -> Option<Self> {
+    pub async fn acquire(writer: &'a Writer, target: &WriteTarget, extras: &TransactionExtras) -> Option<Self> {
         let is_quota = |key: &[u8]| keys::split(key).is_some_and(|(segment, _)| CHARGED_KINDS.contains(&segment));
         let is_charged = extras.compares.iter().any(|compare| matches!(&compare.range, KeyRange::One(key) if is_quota(key)));
         if !is_charged && !target.resource.is(BuiltIn::ResourceQuotas) {

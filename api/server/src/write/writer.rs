@@ -13,7 +13,7 @@ use crate::{
     conversion::{Conversions, Converter},
     objects::{
         Objects, form, keys,
-        target::{Current, Target},
+        target::{Current, WriteTarget},
     },
 };
 
@@ -45,16 +45,16 @@ impl Writer {
     }
 
     /// As [`Objects::read_local`], in the version of the target.
-    pub(super) async fn read_local(&self, target: &Target) -> Result<Option<Current>, Status> {
+    pub(super) async fn read_local(&self, target: &WriteTarget) -> Result<Option<Current>, Status> {
         self.decode(target, self.objects.read_local(target).await?).await
     }
 
     /// As [`Objects::read_newest`], in the version of the target.
-    pub async fn read_newest(&self, target: &Target) -> Result<Option<Current>, Status> {
+    pub async fn read_newest(&self, target: &WriteTarget) -> Result<Option<Current>, Status> {
         self.decode(target, self.objects.read_newest(target).await?).await
     }
 
-    pub(super) async fn decode(&self, target: &Target, found: Option<KeyValue>) -> Result<Option<Current>, Status> {
+    pub(super) async fn decode(&self, target: &WriteTarget, found: Option<KeyValue>) -> Result<Option<Current>, Status> {
         let Some(KeyValue { value: stored, mod_revision: revision, .. }) = found else { return Ok(None) };
         let resource = &target.resource;
         let mut value = if let Some(converter) = Converter::of(&self.conversions, resource) {

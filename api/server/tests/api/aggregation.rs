@@ -13,8 +13,8 @@ use trireme_kinds::cells::condition;
 use trireme_schema::json::Json;
 
 use crate::support::{
-    Authority, TestServer, empty_store,
-    http::{Answer, answer, echo, serve, start_agent},
+    CertificateAuthority, TestServer, empty_store,
+    http::{MockResponse, echo, respond, serve, start_agent},
 };
 
 const API_SERVICES: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
@@ -22,15 +22,15 @@ const API: &str = "/apis/example.com/v1";
 const AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 
 /// A server with the pod `p`, and the Service `s` without endpoints.
-pub async fn cluster(authority: &Authority) -> TestServer {
+pub async fn cluster(ca: &CertificateAuthority) -> TestServer {
     let server = TestServer::configured(empty_store(), |config| {
-        let tls = authority.client_config("kube-apiserver-kubelet-client", None);
+        let tls = ca.client_config("kube-apiserver-kubelet-client", None);
         config.node_client = Some(NodeClientConfig { tls, reach: NodeReach::Loopback, tunnels: Default::default() });
-        config.security.service_accounts.root_ca = Some(authority.certificate.clone());
+        config.security.service_accounts.root_ca = Some(ca.certificate.clone());
         config.connection_age = std::time::Duration::from_secs(60);
     });
     let server = server.await.leading();
-    server.add_pod_on_node(start_agent(authority, "n1").await).await;
+    server.add_pod_on_node(start_agent(ca, "n1").await).await;
     let service = json!({ "metadata": { "name": "s" }, "spec": { "ports": [{ "port": 443 }] } });
     assert_eq!(server.post("/api/v1/namespaces/default/services", &service).await.code, 201);
     server
@@ -44,11 +44,11 @@ pub async fn add_endpoint(server: &TestServer, port: u16) {
 }
 
 /// Returns the path of the APIService.
-pub async fn register(server: &TestServer, name: &str, authority: &Authority) -> String {
+pub async fn register(server: &TestServer, name: &str, ca: &CertificateAuthority) -> String {
     let (version, group) = name.split_once('.').unwrap();
     let spec = json!({
         "group": group, "version": version, "groupPriorityMinimum": 100, "versionPriority": 100,
-        "service": { "namespace": "default", "name": "s" }, "caBundle": STANDARD.encode(&authority.certificate),
+        "service": { "namespace": "default", "name": "s" }, "caBundle": STANDARD.encode(&ca.certificate),
     });
     let created = server.post(API_SERVICES, &json!({ "metadata": { "name": name }, "spec": spec })).await;
     assert_eq!((created.code, created.headers.get("warning")), (201, None), "{}", created.message());
@@ -60,15 +60,15 @@ async fn until_reason(server: &TestServer, path: &str, reason: &str) {
 }
 
 /// Answers most requests with a description of them. `fault` replaces its discovery document.
-async fn backend(authority: &Authority, fault: Arc<Mutex<Option<Vec<u8>>>>) -> SocketAddr {
-    serve(Some(authority.server_config()), move |request| respond(request, fault.lock().clone())).await
+async fn backend(ca: &CertificateAuthority, fault: Arc<Mutex<Option<Vec<u8>>>>) -> SocketAddr {
+    serve(Some(ca.server_config()), move |request| handle(request, fault.lock().clone())).await
 }
 
-async fn respond(request: Request<Incoming>, fault: Option<Vec<u8>>) -> Answer {
+async fn handle(request: Request<Incoming>, fault: Option<Vec<u8>>) -> MockResponse {
     let things = json!({ "name": "things", "singularName": "thing", "namespaced": true, "kind": "Thing", "verbs": ["get"], "shortNames": ["th"] });
     let body = match request.uri().path().split('/').skip(1).collect::<Vec<_>>()[..] {
         _ if request.headers().contains_key(header::UPGRADE) => return echo(request),
-        ["apis", _, _] if fault.is_some() => return answer(200, fault.unwrap()),
+        ["apis", _, _] if fault.is_some() => return respond(200, fault.unwrap()),
         ["apis", _, _] => {
             json!({ "kind": "APIResourceList", "resources": [things, { "name": "pods/load", "kind": "Load", "verbs": ["get"] }] })
         }
@@ -94,15 +94,15 @@ async fn respond(request: Request<Incoming>, fault: Option<Vec<u8>>) -> Answer {
             seen
         }
     };
-    answer(200, body.to_string())
+    respond(200, body.to_string())
 }
 
-async fn available(name: &str) -> (TestServer, Authority) {
-    let authority = Authority::new();
-    let server = cluster(&authority).await;
-    add_endpoint(&server, backend(&authority, Arc::default()).await.port()).await;
-    until_reason(&server, &register(&server, name, &authority).await, "Passed").await;
-    (server, authority)
+async fn available(name: &str) -> (TestServer, CertificateAuthority) {
+    let ca = CertificateAuthority::new();
+    let server = cluster(&ca).await;
+    add_endpoint(&server, backend(&ca, Arc::default()).await.port()).await;
+    until_reason(&server, &register(&server, name, &ca).await, "Passed").await;
+    (server, ca)
 }
 
 async fn discovered(server: &TestServer, group: &str) -> Value {
@@ -117,7 +117,7 @@ async fn discovered(server: &TestServer, group: &str) -> Value {
 
 #[tokio::test]
 async fn requests_and_upgrades_are_passed_on_with_the_callers_identity_alone() {
-    let (server, authority) = available("v1.example.com").await;
+    let (server, ca) = available("v1.example.com").await;
     server.grant_rules("ann", &["create example.com things"]).await;
     let extra = [("example.com/team".to_owned(), vec!["a".to_owned(), "b".to_owned()])].into();
     let ann = RequestContext::of(UserInfo { name: "ann".into(), uid: "7".into(), groups: vec!["red".into()], extra });
@@ -136,7 +136,7 @@ async fn requests_and_upgrades_are_passed_on_with_the_callers_identity_alone() {
 
     let console = format!("{API}/namespaces/a/things/t/console");
     let request = Request::get(&console).header("connection", "Upgrade").header("upgrade", "websocket");
-    assert_eq!(server.upgrade(&authority, request).await.expect("an upgrade").read().await, format!("GET {console}\n"));
+    assert_eq!(server.upgrade(&ca, request).await.expect("an upgrade").read().await, format!("GET {console}\n"));
     assert_eq!(server.get(&format!("{API}/things/moved")).await.code, 502);
     assert_eq!(server.get(&format!("{API}/things/hang?timeout=100ms")).await.code, 504);
 }
@@ -203,9 +203,9 @@ async fn discovery_and_openapi_include_the_other_server() {
 
 #[tokio::test]
 async fn the_status_says_why_a_server_is_not_available() {
-    let (authority, fault) = (Authority::new(), Arc::new(Mutex::new(None)));
-    let server = cluster(&authority).await;
-    let path = register(&server, "v1.example.com", &Authority::new()).await;
+    let (ca, fault) = (CertificateAuthority::new(), Arc::new(Mutex::new(None)));
+    let server = cluster(&ca).await;
+    let path = register(&server, "v1.example.com", &CertificateAuthority::new()).await;
     let change = async |spec: Value| assert_eq!(server.patch(&path, "merge", &json!({ "spec": spec })).await.code, 200);
     let until_failure =
         async |cause: &str| server.until(&path, |api| condition(api, "Available")["message"].text().contains(cause)).await;
@@ -215,7 +215,7 @@ async fn the_status_says_why_a_server_is_not_available() {
         change(json!({ "service": { "name": name, "port": port } })).await;
         until_reason(&server, &path, reason).await;
     }
-    add_endpoint(&server, backend(&authority, fault.clone()).await.port()).await;
+    add_endpoint(&server, backend(&ca, fault.clone()).await.port()).await;
     until_failure("tls: ").await;
     // As in Kubernetes, a server that responds with anything is available.
     *fault.lock() = Some(b"<html>".to_vec());
@@ -235,17 +235,17 @@ async fn the_status_says_why_a_server_is_not_available() {
 
 #[tokio::test]
 async fn only_the_metrics_groups_can_be_replaced() {
-    let (server, authority) = available("v1beta1.custom.metrics.k8s.io").await;
+    let (server, ca) = available("v1beta1.custom.metrics.k8s.io").await;
     assert_eq!(discovered(&server, "custom.metrics.k8s.io").await.items().len(), 1);
     assert_eq!(server.get("/apis/custom.metrics.k8s.io/v1beta2").await.code, 404);
 
     let nodes = "/apis/metrics.k8s.io/v1beta1/nodes";
-    let path = register(&server, "v1beta1.metrics.k8s.io", &authority).await;
+    let path = register(&server, "v1beta1.metrics.k8s.io", &ca).await;
     until_reason(&server, &path, "Passed").await;
     assert_eq!(server.get(nodes).await.json()["line"], format!("GET {nodes}"));
     server.delete(&path).await;
     assert_eq!(server.get(nodes).await.json()["kind"], "NodeMetricsList");
 
-    until_reason(&server, &register(&server, "v2.apps", &authority).await, "BuiltInGroup").await;
+    until_reason(&server, &register(&server, "v2.apps", &ca).await, "BuiltInGroup").await;
     assert_eq!(server.get("/apis/apps/v2").await.code, 404);
 }

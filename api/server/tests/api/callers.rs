@@ -11,7 +11,7 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 use trireme_apiserver::RequestContext;
 use trireme_primitives::clock::Clock;
 
-use crate::support::{Authority, Reply, TestServer, empty_store};
+use crate::support::{CertificateAuthority, Reply, TestServer, empty_store};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
@@ -249,8 +249,8 @@ async fn an_unknown_token_is_unauthorized() {
     assert_eq!(server.send(Method::GET, PODS, &[("authorization", "Bearer abc")], "").await.code, 200);
 }
 
-async fn connect_as_admin(address: SocketAddr, authority: &Authority) -> TlsStream<TcpStream> {
-    let connector = TlsConnector::from(Arc::new(authority.client_config("admin", Some("system:masters"))));
+async fn connect_as_admin(address: SocketAddr, ca: &CertificateAuthority) -> TlsStream<TcpStream> {
+    let connector = TlsConnector::from(Arc::new(ca.client_config("admin", Some("system:masters"))));
     let stream = TcpStream::connect(address).await.expect("a connection");
     connector.connect("localhost".try_into().expect("a name"), stream).await.expect("TLS")
 }
@@ -258,25 +258,25 @@ async fn connect_as_admin(address: SocketAddr, authority: &Authority) -> TlsStre
 #[tokio::test]
 async fn a_connection_ends_while_its_certificate_is_still_valid() {
     let server = TestServer::configured(empty_store(), |config| config.connection_age = Duration::from_secs(60)).await;
-    let authority = Authority::new();
-    let address = server.listen(&authority).await;
+    let ca = CertificateAuthority::new();
+    let address = server.listen(&ca).await;
     let expires_at = rcgen::CertificateParams::default().not_after.unix_timestamp();
     let seconds_left = || expires_at - server.clock.now().as_second();
     server.clock.advance(seconds_left() - 15);
-    let _has_ended = connect_as_admin(address, &authority).await.read_to_end(&mut Vec::new()).await;
+    let _has_ended = connect_as_admin(address, &ca).await.read_to_end(&mut Vec::new()).await;
     assert!((1..=5).contains(&seconds_left()), "{} s are left", seconds_left());
 }
 
 #[tokio::test]
 async fn a_certificate_that_has_expired_since_the_handshake_is_refused() {
-    let (server, authority) = (TestServer::start().await, Authority::new());
-    let address = server.listen(&authority).await;
+    let (server, ca) = (TestServer::start().await, CertificateAuthority::new());
+    let address = server.listen(&ca).await;
     let ask = async || {
-        let stream = connect_as_admin(address, &authority).await;
+        let stream = connect_as_admin(address, &ca).await;
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.expect("HTTP");
         tokio::spawn(connection);
         let request = Request::get(PODS).header("host", "localhost").body(Empty::<bytes::Bytes>::new()).expect("a request");
-        sender.send_request(request).await.expect("an answer").status().as_u16()
+        sender.send_request(request).await.expect("a response").status().as_u16()
     };
     assert_eq!(ask().await, 200);
     // The certificate is valid until the year 4096. TLS has a separate clock, which the test does not move.

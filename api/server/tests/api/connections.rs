@@ -9,16 +9,16 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustls::pki_types::{CertificateDer, ServerName, pem::PemObject};
 use tokio::net::TcpStream;
 
-use crate::support::{Authority, CONNECTION_AGE, TestServer};
+use crate::support::{CONNECTION_AGE, CertificateAuthority, TestServer};
 
 type Sender = hyper::client::conn::http2::SendRequest<Full<Bytes>>;
 
 /// An HTTP/2 connection without a certificate.
 async fn connect(server: &TestServer) -> (Sender, tokio::task::JoinHandle<Result<(), hyper::Error>>) {
-    let authority = Authority::new();
-    let address = server.listen(&authority).await;
+    let ca = CertificateAuthority::new();
+    let address = server.listen(&ca).await;
     let mut roots = rustls::RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_slice(authority.certificate.as_bytes()).expect("PEM")).expect("a root");
+    roots.add(CertificateDer::from_pem_slice(ca.certificate.as_bytes()).expect("PEM")).expect("a root");
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut tls = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -42,7 +42,7 @@ async fn long_selectors_are_accepted() {
     let names: Vec<String> = (0..2000).map(|number| format!("application-{number}")).collect();
     let path = format!("https://localhost/version?labelSelector=app+in+({})", names.join(","));
     let request = Request::get(path).body(Full::new(Bytes::new())).expect("a request");
-    let response = sender.send_request(request).await.expect("an answer");
+    let response = sender.send_request(request).await.expect("a response");
     assert_eq!(response.status(), 200);
 }
 
@@ -52,7 +52,7 @@ async fn an_old_connection_accepts_no_new_requests() {
     let server = TestServer::start().await;
     let (mut sender, connection) = connect(&server).await;
     let get = |path: &str| Request::get(format!("https://localhost{path}")).body(Full::new(Bytes::new())).expect("a request");
-    assert_eq!(sender.send_request(get("/version")).await.expect("an answer").status(), 200);
+    assert_eq!(sender.send_request(get("/version")).await.expect("a response").status(), 200);
     let ended = tokio::time::timeout(CONNECTION_AGE * 20, connection).await.expect("the server asks the client to go");
     ended.expect("no panic").expect("it ends without an error");
     assert!(sender.send_request(get("/version")).await.is_err());

@@ -14,7 +14,7 @@ use trireme_storage::{
     store::Store,
 };
 
-use crate::support::{Authority, Reply, TestServer, empty_store, program::Program};
+use crate::support::{CertificateAuthority, Reply, TestServer, empty_store, program::Program};
 
 const MASTER: &str = "https://192.0.2.1:6443";
 
@@ -41,7 +41,7 @@ async fn start() -> TestServer {
     start_master(empty_store(), &[]).await
 }
 
-async fn start_master(store: Arc<LocalStore>, trusted: &[&Authority]) -> TestServer {
+async fn start_master(store: Arc<LocalStore>, trusted: &[&CertificateAuthority]) -> TestServer {
     TestServer::configured(store, |config| {
         config.security.service_accounts.root_ca = Some(trusted.iter().map(|ca| ca.certificate.as_str()).collect());
         config.console = Some(Arc::new(SmallConsole));
@@ -76,7 +76,7 @@ async fn records(server: &TestServer) -> Vec<KeyValue> {
 }
 
 #[tokio::test]
-async fn anybody_gets_the_page_and_a_report_needs_the_users_own_rights() {
+async fn anybody_gets_the_page_and_a_report_needs_the_users_own_permissions() {
     let server = start().await;
     assert_eq!(send(&server, Method::GET, "/console/pods/a", "").await.body, "page /pods/a");
     for (token, code) in [("", 401), ("wrong", 401), ("anns-secret", 403)] {
@@ -128,7 +128,7 @@ async fn a_user_cannot_fill_the_store_or_end_the_links_of_others() {
 
 #[tokio::test]
 async fn a_certificate_gives_a_session_that_ends_with_a_logout_or_after_twelve_hours() {
-    let kubectl = Program::kubectl_for(start().await, &Authority::new()).await;
+    let kubectl = Program::kubectl_for(start().await, &CertificateAuthority::new()).await;
     let server = &kubectl.server;
     let [first, second] = [new_session(&kubectl).await, new_session(&kubectl).await];
     let code = async |token: &str| send(server, Method::GET, "/api/v1/secrets", token).await.code;
@@ -146,7 +146,7 @@ async fn a_certificate_gives_a_session_that_ends_with_a_logout_or_after_twelve_h
 #[tokio::test]
 async fn an_administrator_lists_and_ends_sessions_on_any_master() {
     const SESSIONS: &str = "/console/api/sessions";
-    let kubectl = Program::kubectl_for(start().await, &Authority::new()).await;
+    let kubectl = Program::kubectl_for(start().await, &CertificateAuthority::new()).await;
     let other = &start_master(kubectl.server.store.clone(), &[]).await;
     let works = async |token: &str| send(&kubectl.server, Method::GET, "/api/v1/secrets", token).await.code == 200;
     let revoke = async |query: &str| send(other, Method::DELETE, &format!("{SESSIONS}?{query}"), "roots-secret").await;
@@ -175,7 +175,7 @@ async fn an_administrator_lists_and_ends_sessions_on_any_master() {
 
 #[tokio::test]
 async fn no_session_survives_the_replacement_of_the_ca() {
-    let [old, new] = [Authority::new(), Authority::new()];
+    let [old, new] = [CertificateAuthority::new(), CertificateAuthority::new()];
     let store = empty_store();
     let before = Program::kubectl_for(start_master(store.clone(), &[&old]).await, &old).await;
     let between = Program::kubectl_for(start_master(store.clone(), &[&old, &new]).await, &old).await;

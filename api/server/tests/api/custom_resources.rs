@@ -1,4 +1,4 @@
-//! The life of a custom kind: it appears, changes and goes. `parity/` has the validation of definitions and objects.
+//! The life of a custom kind: it appears, changes and goes. `parity/` has the validation of CRDs and objects.
 
 use serde_json::{Value, json};
 use tower::ServiceExt;
@@ -7,8 +7,8 @@ use trireme_schema::json::Json;
 
 use crate::support::{Reply, TestServer, empty_store};
 
-const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-const DEFINITION: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/widgets.example.com";
+const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+const CRD: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/widgets.example.com";
 const WIDGETS: &str = "/apis/example.com/v1/namespaces/default/widgets";
 
 fn version(name: &str, properties: Value) -> Value {
@@ -16,7 +16,7 @@ fn version(name: &str, properties: Value) -> Value {
     json!({ "name": name, "served": true, "storage": name == "v1", "schema": schema })
 }
 
-fn definition(plural: &str) -> Value {
+fn crd(plural: &str) -> Value {
     json!({
         "metadata": { "name": format!("{plural}.example.com") },
         "spec": { "group": "example.com", "scope": "Namespaced", "names": { "plural": plural, "kind": "Widget" },
@@ -28,18 +28,18 @@ fn widget(name: &str) -> Value {
     json!({ "apiVersion": "example.com/v1", "kind": "Widget", "metadata": { "name": name }, "size": 1 })
 }
 
-fn has_reason(definition: &Value, reason: &str) -> bool {
-    definition.at("status.conditions").items().iter().any(|condition| condition["reason"] == reason)
+fn has_reason(crd: &Value, reason: &str) -> bool {
+    crd.at("status.conditions").items().iter().any(|condition| condition["reason"] == reason)
 }
 
 fn warning(reply: &Reply) -> &str {
     reply.headers["warning"].to_str().unwrap()
 }
 
-async fn define(server: &TestServer, definition: &Value) {
-    let created = server.post(DEFINITIONS, definition).await;
+async fn define(server: &TestServer, crd: &Value) {
+    let created = server.post(CRDS, crd).await;
     assert_eq!(created.code, 201, "{}", created.message());
-    server.until(DEFINITION, |definition| has_reason(definition, "InitialNamesAccepted")).await;
+    server.until(CRD, |crd| has_reason(crd, "InitialNamesAccepted")).await;
 }
 
 async fn merge(server: &TestServer, path: &str, patch: Value) {
@@ -51,13 +51,13 @@ async fn merge(server: &TestServer, path: &str, patch: Value) {
 async fn every_server_serves_a_kind_from_the_revision_that_establishes_it() {
     let store = empty_store();
     let (first, second) = (TestServer::over(store.clone()).await, TestServer::over(store.clone()).await);
-    let mut definitions = second.watch(&format!("{DEFINITIONS}?watch=1")).await;
-    first.post(DEFINITIONS, &definition("widgets")).await;
-    assert_eq!(definitions.summary().await.0, "ADDED");
+    let mut crds = second.watch(&format!("{CRDS}?watch=1")).await;
+    first.post(CRDS, &crd("widgets")).await;
+    assert_eq!(crds.summary().await.0, "ADDED");
     assert_eq!((first.get(WIDGETS).await.code, second.get(WIDGETS).await.code), (404, 404));
 
     let first = first.leading();
-    let established = definitions.next().await.unwrap()["object"].take();
+    let established = crds.next().await.unwrap()["object"].take();
     assert_eq!(second.post(WIDGETS, &widget("a")).await.code, 201);
     let since = format!("{WIDGETS}?watch=1&resourceVersion={}", established.at("metadata.resourceVersion").text());
     for server in [&first, &second] {
@@ -69,14 +69,13 @@ async fn every_server_serves_a_kind_from_the_revision_that_establishes_it() {
 #[tokio::test]
 async fn a_new_schema_ends_watches_and_applies_to_stored_objects() {
     let server = TestServer::start().await.leading();
-    define(&server, &definition("widgets")).await;
+    define(&server, &crd("widgets")).await;
     let mut watch = server.watch(&format!("{WIDGETS}?watch=1")).await;
-    merge(&server, DEFINITION, json!({ "metadata": { "labels": { "not": "the-schema" } } })).await;
+    merge(&server, CRD, json!({ "metadata": { "labels": { "not": "the-schema" } } })).await;
     server.post(WIDGETS, &widget("a")).await;
     assert_eq!(watch.summary().await, ("ADDED".into(), "a".into()));
 
-    let set_color =
-        |color| merge(&server, DEFINITION, json!({ "spec": { "versions": [version("v1", json!({ "color": color }))] } }));
+    let set_color = |color| merge(&server, CRD, json!({ "spec": { "versions": [version("v1", json!({ "color": color }))] } }));
     set_color(json!({ "type": "string", "default": "red" })).await;
     assert_eq!(watch.next().await, None);
     for object in [server.get(&format!("{WIDGETS}/a")).await.json(), server.get(WIDGETS).await.json()["items"][0].take()] {
@@ -91,23 +90,23 @@ async fn a_new_schema_ends_watches_and_applies_to_stored_objects() {
 }
 
 #[tokio::test]
-async fn a_definition_goes_after_its_objects() {
+async fn a_crd_goes_after_its_objects() {
     let server = TestServer::start().await.leading();
-    define(&server, &definition("widgets")).await;
+    define(&server, &crd("widgets")).await;
     for number in 0..100 {
         server.post(WIDGETS, &widget(&format!("w{number}"))).await;
     }
     merge(&server, &format!("{WIDGETS}/w0"), json!({ "metadata": { "finalizers": ["example.com/hold"] } })).await;
     let mut watch = server.watch(&format!("{WIDGETS}?watch=1&fieldSelector=metadata.name=w0")).await;
-    assert_eq!(server.delete(DEFINITION).await.code, 200);
+    assert_eq!(server.delete(CRD).await.code, 200);
     server.until(WIDGETS, |list| list["items"].items().len() == 1).await;
-    assert!(has_reason(&server.get(DEFINITION).await.json(), "InstanceDeletionInProgress"));
+    assert!(has_reason(&server.get(CRD).await.json(), "InstanceDeletionInProgress"));
     assert_eq!(server.post(WIDGETS, &widget("late")).await.code, 403);
 
     merge(&server, &format!("{WIDGETS}/w0"), json!({ "metadata": { "finalizers": null } })).await;
     assert_eq!([watch.summary().await.0, watch.summary().await.0, watch.summary().await.0], ["ADDED", "MODIFIED", "DELETED"]);
     assert_eq!(watch.next().await, None);
-    for path in [DEFINITION, WIDGETS, "/apis/example.com"] {
+    for path in [CRD, WIDGETS, "/apis/example.com"] {
         assert_eq!(server.get(path).await.code, 404, "{path}");
     }
 }
@@ -115,53 +114,53 @@ async fn a_definition_goes_after_its_objects() {
 #[tokio::test]
 async fn the_next_leader_cleans_up_even_without_the_conditions() {
     let store = empty_store();
-    define(&TestServer::over(store.clone()).await.leading(), &definition("widgets")).await;
+    define(&TestServer::over(store.clone()).await.leading(), &crd("widgets")).await;
     let server = TestServer::over(store).await;
     assert_eq!(server.post(WIDGETS, &widget("a")).await.code, 201);
-    merge(&server, &format!("{DEFINITION}/status"), json!({ "status": { "conditions": [{ "message": "replaced" }] } })).await;
-    assert_eq!(server.delete(DEFINITIONS).await.code, 200);
+    merge(&server, &format!("{CRD}/status"), json!({ "status": { "conditions": [{ "message": "replaced" }] } })).await;
+    assert_eq!(server.delete(CRDS).await.code, 200);
 
     let server = server.leading();
-    server.until(DEFINITION, |answer| answer["code"] == 404).await;
-    define(&server, &definition("widgets")).await;
+    server.until(CRD, |response| response["code"] == 404).await;
+    define(&server, &crd("widgets")).await;
     assert_eq!(server.get(WIDGETS).await.json()["items"], json!([]));
 }
 
 #[tokio::test]
-async fn one_of_two_definitions_gets_a_name_until_it_goes() {
+async fn one_of_two_crds_gets_a_name_until_it_goes() {
     let server = TestServer::start().await;
     for plural in ["gadgets", "widgets"] {
-        server.post(DEFINITIONS, &definition(plural)).await;
+        server.post(CRDS, &crd(plural)).await;
     }
     let server = server.leading();
-    server.until(DEFINITION, |definition| has_reason(definition, "ListKindConflict")).await;
+    server.until(CRD, |crd| has_reason(crd, "ListKindConflict")).await;
     assert_eq!(server.get(WIDGETS).await.code, 404);
-    server.delete(&format!("{DEFINITIONS}/gadgets.example.com")).await;
+    server.delete(&format!("{CRDS}/gadgets.example.com")).await;
     server.until(WIDGETS, |list| list["kind"] == "WidgetList").await;
 }
 
 #[tokio::test]
-async fn deleting_a_definition_of_a_built_in_resource_keeps_its_objects() {
+async fn deleting_a_crd_of_a_built_in_resource_keeps_its_objects() {
     let (server, name) = (TestServer::start().await.leading(), "priorityclasses.scheduling.k8s.io");
-    let (classes, path) = ("/apis/scheduling.k8s.io/v1/priorityclasses", format!("{DEFINITIONS}/{name}"));
+    let (classes, path) = ("/apis/scheduling.k8s.io/v1/priorityclasses", format!("{CRDS}/{name}"));
     server.post(classes, &json!({ "metadata": { "name": "kept" } })).await;
-    let mut impostor = definition("priorityclasses");
+    let mut impostor = crd("priorityclasses");
     impostor["metadata"] = json!({ "name": name, "annotations": { "api-approved.kubernetes.io": "unapproved" } });
     impostor.set("spec.group", "scheduling.k8s.io");
-    server.post(DEFINITIONS, &impostor).await;
-    server.until(&path, |definition| has_reason(definition, "UnapprovedAnnotation")).await;
+    server.post(CRDS, &impostor).await;
+    server.until(&path, |crd| has_reason(crd, "UnapprovedAnnotation")).await;
     server.delete(&path).await;
-    server.until(&path, |answer| answer["code"] == 404).await;
+    server.until(&path, |response| response["code"] == 404).await;
     assert_eq!(server.get(&format!("{classes}/kept")).await.json()["kind"], "PriorityClass");
 }
 
 #[tokio::test]
 async fn without_its_webhook_a_kind_works_only_in_its_stored_version() {
-    let (server, mut definition) = (TestServer::start().await.leading(), definition("widgets"));
+    let (server, mut crd) = (TestServer::start().await.leading(), crd("widgets"));
     let webhook = json!({ "clientConfig": { "url": "https://127.0.0.1:1" }, "conversionReviewVersions": ["v1"] });
-    definition.set("spec.conversion", json!({ "strategy": "Webhook", "webhook": webhook }));
-    definition.items_mut("spec.versions")[0].set("deprecated", true);
-    define(&server, &definition).await;
+    crd.set("spec.conversion", json!({ "strategy": "Webhook", "webhook": webhook }));
+    crd.items_mut("spec.versions")[0].set("deprecated", true);
+    define(&server, &crd).await;
     let created = server.post(WIDGETS, &widget("a")).await;
     assert!(warning(&created).contains("example.com/v1 Widget is deprecated; use example.com/v2 Widget"));
 
@@ -169,14 +168,14 @@ async fn without_its_webhook_a_kind_works_only_in_its_stored_version() {
     for reply in [server.get(&other).await, server.get(&format!("{other}/a")).await, server.post(&other, &object).await] {
         assert!(reply.code == 500 && reply.message().contains("conversion webhook"), "{}", reply.json());
     }
-    server.delete(DEFINITION).await;
-    server.until(DEFINITION, |answer| answer["code"] == 404).await;
+    server.delete(CRD).await;
+    server.until(CRD, |response| response["code"] == 404).await;
 }
 
 #[tokio::test]
 async fn a_request_from_before_a_new_field_does_not_prune_it() {
     let (server, path) = (TestServer::start().await.leading(), format!("{WIDGETS}/a"));
-    define(&server, &definition("widgets")).await;
+    define(&server, &crd("widgets")).await;
     server.post(WIDGETS, &widget("a")).await;
     let (mut sender, body) = http_body_util::Channel::<bytes::Bytes>::new(1);
     let request = http::Request::patch(&path).header("content-type", "application/merge-patch+json").body(body).unwrap();
@@ -186,7 +185,7 @@ async fn a_request_from_before_a_new_field_does_not_prune_it() {
         sender.send_data(part.into()).await.unwrap();
     }
     let versions = [version("v1", json!({ "size": { "type": "integer" }, "colour": { "type": "string" } }))];
-    merge(&server, DEFINITION, json!({ "spec": { "versions": versions } })).await;
+    merge(&server, CRD, json!({ "spec": { "versions": versions } })).await;
     merge(&server, &path, json!({ "colour": "red" })).await;
     drop(sender);
     assert_eq!(slow.await.unwrap().unwrap().status(), 429);

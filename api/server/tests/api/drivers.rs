@@ -1,4 +1,5 @@
-//! What the drivers of volumes and devices meet: the rights to the status of a claim, and the controllers with their own roles.
+//! What the drivers of volumes and devices meet: the permissions to the status of a claim, and the controllers with their own
+//! roles.
 
 use std::sync::Arc;
 

@@ -15,7 +15,7 @@ use crate::support::{Reply, TestServer, examples};
 
 const METADATA: &str = ";as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
 
-/// The object in an answer of any encoding.
+/// The object in a response of any encoding.
 fn decoded(reply: Reply, code: u16, media_type: &str) -> Value {
     assert_eq!(reply.code, code, "{}", String::from_utf8_lossy(&reply.body));
     assert_eq!(reply.headers["content-type"], media_type);

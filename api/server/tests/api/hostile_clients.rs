@@ -30,16 +30,16 @@ async fn cluster() -> TestServer {
 
 /// Counts the health checks that a master answers while it processes a request of a node. The runtime of this test has one
 /// thread, so the count is zero if the work runs there.
-async fn answers_during(server: &Arc<TestServer>, method: Method, path: &str, kind: &str, body: String) -> (Reply, usize) {
+async fn responses_during(server: &Arc<TestServer>, method: Method, path: &str, kind: &str, body: String) -> (Reply, usize) {
     let (other, path, kind) = (server.clone(), path.to_owned(), kind.to_owned());
     let hostile = tokio::spawn(async move { other.send_as(agent("a"), method, &path, &[("content-type", &kind)], body).await });
-    let mut answers = 0;
+    let mut responses = 0;
     while !hostile.is_finished() {
         assert_eq!(server.get("/readyz").await.code, 200);
-        answers += 1;
+        responses += 1;
         tokio::task::yield_now().await;
     }
-    (hostile.await.expect("an answer"), answers)
+    (hostile.await.expect("a response"), responses)
 }
 
 #[tokio::test]
@@ -48,16 +48,16 @@ async fn a_master_answers_during_heavy_work() {
     let mut repeated = "{\"status\":{}".to_owned();
     (0..100_000).for_each(|number| write!(repeated, ",\"{number:x}\":0,\"{number:x}\":0").expect("a string"));
     repeated.push('}');
-    let (reply, answers) = answers_during(&server, Method::PATCH, &format!("{NODE}/status"), STRATEGIC, repeated).await;
+    let (reply, responses) = responses_during(&server, Method::PATCH, &format!("{NODE}/status"), STRATEGIC, repeated).await;
     assert_eq!(reply.code, 200, "unknown and repeated fields only cause warnings");
     assert_eq!(reply.headers.get_all("warning").iter().count(), 80, "hyper clients accept a hundred headers");
-    assert!(answers > 3, "only {answers} answers during the request");
+    assert!(responses > 3, "only {responses} answers during the request");
 
     let conditions: Value = (0..80_000).map(|number| json!({ "type": format!("{number:x}") })).collect();
     let patch = json!({ "status": { "conditions": conditions } }).to_string();
-    let (reply, answers) = answers_during(&server, Method::PATCH, &format!("{NODE}/status"), STRATEGIC, patch).await;
+    let (reply, responses) = responses_during(&server, Method::PATCH, &format!("{NODE}/status"), STRATEGIC, patch).await;
     assert_eq!(reply.code, 413, "an object has a limit: {}", reply.message());
-    assert!(answers > 3, "only {answers} answers during the request");
+    assert!(responses > 3, "only {responses} answers during the request");
 }
 
 /// Sends a request whose body never ends.

@@ -2,7 +2,7 @@
 
 use rcgen::ExtendedKeyUsagePurpose;
 
-use crate::support::{Authority, program::Program};
+use crate::support::{CertificateAuthority, program::Program};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn config_maps_are_created_changed_and_deleted() {
@@ -137,9 +137,9 @@ async fn workloads_are_listed_and_changed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_certificate_of_another_authority_is_refused() {
+async fn a_certificate_of_another_ca_is_refused() {
     let kubectl = Program::kubectl().await;
-    let stranger = Authority::new();
+    let stranger = CertificateAuthority::new();
     let (certificate, key) = stranger.issue("admin", Some("system:masters"), &[], ExtendedKeyUsagePurpose::ClientAuth);
     kubectl.file("stranger.crt", &certificate);
     kubectl.file("stranger.key", &key);

@@ -9,8 +9,8 @@ use trireme_apiserver::RequestContext;
 use trireme_schema::json::Json;
 
 use crate::support::{
-    Authority, TestServer,
-    http::{answer, serve},
+    CertificateAuthority, TestServer,
+    http::{respond, serve},
     program::Program,
 };
 
@@ -22,20 +22,20 @@ const CUSTOM: &str = "/apis/custom.metrics.k8s.io/v1beta2/namespaces/default";
 #[derive(Default)]
 struct Agent {
     /// Without one, it hangs.
-    answer: Option<String>,
+    response: Option<String>,
     requests: Vec<String>,
 }
 
 /// The pods `p`, `web-1` and `web-2` are on `n1`. Its agent also has numbers for `far`, and for a container that no pod has.
-async fn cluster(authority: &Authority) -> (TestServer, Arc<Mutex<Agent>>) {
+async fn cluster(ca: &CertificateAuthority) -> (TestServer, Arc<Mutex<Agent>>) {
     let agent = Arc::new(Mutex::new(Agent::default()));
     let shared = agent.clone();
-    let address = serve(Some(authority.server_config_of("system:node:n1", Some("system:nodes"))), move |request| {
+    let address = serve(Some(ca.server_config_of("system:node:n1", Some("system:nodes"))), move |request| {
         shared.lock().requests.push(request.uri().to_string());
-        let text = shared.lock().answer.clone();
-        async move { if let Some(text) = text { answer(200, text) } else { std::future::pending().await } }
+        let text = shared.lock().response.clone();
+        async move { if let Some(text) = text { respond(200, text) } else { std::future::pending().await } }
     });
-    let server = TestServer::with_pod_on_node(authority, address.await).await;
+    let server = TestServer::with_pod_on_node(ca, address.await).await;
     let allocatable = json!({ "status": { "allocatable": { "cpu": "1", "memory": "4Mi" } } });
     server.patch("/api/v1/nodes/n1/status", "merge", &allocatable).await;
     for (name, app, node) in [("web-1", "web", "n1"), ("web-2", "web", "n1"), ("far", "far", "n2")] {
@@ -54,7 +54,7 @@ async fn cluster(authority: &Authority) -> (TestServer, Arc<Mutex<Agent>>) {
     let containers = ["a", "b", "invented"].map(stats);
     let of_pod = |pod: &Value| json!({ "podRef": pod["metadata"], "containers": containers });
     let pods: Value = server.get(PODS).await.json()["items"].items().iter().map(of_pod).collect();
-    agent.lock().answer = Some(json!({ "node": stats("n2"), "pods": pods }).to_string());
+    agent.lock().response = Some(json!({ "node": stats("n2"), "pods": pods }).to_string());
     (server, agent)
 }
 
@@ -68,7 +68,7 @@ async fn listed(server: &TestServer, path: &str, fields: &[&str]) -> String {
 
 #[tokio::test]
 async fn a_node_speaks_only_for_itself_and_is_asked_only_when_needed() {
-    let (server, agent) = cluster(&Authority::new()).await;
+    let (server, agent) = cluster(&CertificateAuthority::new()).await;
     for (path, expected, calls) in [
         ("pods?labelSelector=app=far", "", 0),
         ("namespaces/other/pods", "", 0),
@@ -87,9 +87,9 @@ async fn a_node_speaks_only_for_itself_and_is_asked_only_when_needed() {
 #[tokio::test]
 async fn an_agent_that_hangs_or_sends_too_much_has_no_metrics() {
     for padding in [None, Some(" ".repeat(3 << 20))] {
-        let (server, agent) = cluster(&Authority::new()).await;
-        let summary = agent.lock().answer.take().unwrap();
-        agent.lock().answer = padding.map(|padding| summary + &padding);
+        let (server, agent) = cluster(&CertificateAuthority::new()).await;
+        let summary = agent.lock().response.take().unwrap();
+        agent.lock().response = padding.map(|padding| summary + &padding);
         for path in ["pods", "nodes"] {
             assert_eq!(listed(&server, &format!("{USAGE}/{path}"), &["metadata.name"]).await, "");
         }
@@ -99,8 +99,8 @@ async fn an_agent_that_hangs_or_sends_too_much_has_no_metrics() {
 
 #[tokio::test]
 async fn old_and_new_kubectl_show_the_usage() {
-    let authority = Authority::new();
-    let kubectl = Program::kubectl_for(cluster(&authority).await.0, &authority).await;
+    let ca = CertificateAuthority::new();
+    let kubectl = Program::kubectl_for(cluster(&ca).await.0, &ca).await;
     for kubectl in [kubectl.old_kubectl(), kubectl] {
         for (command, expected) in [
             ("top node", "n1 250m 25% 2Mi 50%"),
@@ -116,9 +116,9 @@ async fn old_and_new_kubectl_show_the_usage() {
 
 #[tokio::test]
 async fn the_custom_metric_of_an_object_is_the_complete_sum_over_its_pods() {
-    let (server, agent) = cluster(&Authority::new()).await;
+    let (server, agent) = cluster(&CertificateAuthority::new()).await;
     let (value, absent, failed) = (json!({ "Ok": { "value": 1.5 } }), json!({ "Ok": null }), json!({ "Err": "refused" }));
-    for (path, answer, expected) in [
+    for (path, response, expected) in [
         ("pods/*/jobs", json!([value, value, value]), "web-1 1500m web-2 1500m"),
         ("pods/*/jobs?labelSelector=app=other", json!([value]), "404"),
         ("pods/p/jobs", json!([value]), "404"),
@@ -132,7 +132,7 @@ async fn the_custom_metric_of_an_object_is_the_complete_sum_over_its_pods() {
         ("metrics/jobs", json!([value, value]), "503"),
         ("pods/web-1/a&b?metricLabelSelector=queue=mail", json!([value]), "web-1 1500m"),
     ] {
-        agent.lock().answer = Some(answer.to_string());
+        agent.lock().response = Some(response.to_string());
         assert_eq!(listed(&server, &format!("{CUSTOM}/{path}"), &["describedObject.name", "value"]).await, expected, "{path}");
     }
     assert!(agent.lock().requests.pop().unwrap().starts_with("/podMetrics?metric=a%26b&selector=queue%3Dmail&uids="));
@@ -140,8 +140,8 @@ async fn the_custom_metric_of_an_object_is_the_complete_sum_over_its_pods() {
 
 #[tokio::test]
 async fn metrics_need_a_role_of_their_own() {
-    let (server, agent) = cluster(&Authority::new()).await;
-    agent.lock().answer = Some(json!([{ "Ok": { "value": 1 } }]).to_string());
+    let (server, agent) = cluster(&CertificateAuthority::new()).await;
+    agent.lock().response = Some(json!([{ "Ok": { "value": 1 } }]).to_string());
     server.grant_rules("ann", &["list metrics.k8s.io pods", "get custom.metrics.k8s.io pods/jobs"]).await;
     server.grant_rules("bob", &["* core *"]).await;
     for path in [format!("{USAGE}/pods"), format!("{CUSTOM}/pods/web-1/jobs")] {

@@ -155,11 +155,11 @@ async fn a_master_that_starts_has_the_objects_of_custom_kinds_in_its_feed() {
     let store = empty_store();
     let first = TestServer::over(store.clone()).await.leading_without_controllers();
     let schema = json!({ "openAPIV3Schema": { "type": "object" } });
-    let definition = json!({ "metadata": { "name": "drills.trireme.io" }, "spec": {
+    let crd = json!({ "metadata": { "name": "drills.trireme.io" }, "spec": {
         "group": "trireme.io", "scope": "Cluster", "names": { "plural": "drills", "kind": "Drill" },
         "versions": [{ "name": "v1", "served": true, "storage": true, "schema": schema }],
     } });
-    assert_eq!(first.post("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", &definition).await.code, 201);
+    assert_eq!(first.post("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", &crd).await.code, 201);
     let drills = "/apis/trireme.io/v1/drills";
     first.until(drills, |list| list["kind"] == "DrillList").await;
     let drill = json!({ "apiVersion": "trireme.io/v1", "kind": "Drill", "metadata": { "name": "d" } });

@@ -13,23 +13,23 @@ use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use tokio::{net::TcpStream, runtime::Builder, time::timeout};
 
-use crate::support::{Authority, TestServer};
+use crate::support::{CertificateAuthority, TestServer};
 
 const SERVICES: &str = "/api/v1/services";
 
 #[tokio::test]
 async fn only_nodes_wait_while_their_threads_are_busy() {
     let server = TestServer::start().await;
-    let authority = Authority::new();
+    let ca = CertificateAuthority::new();
     let node_threads = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-    let address = server.listen_with(&authority, node_threads.handle().clone()).await;
+    let address = server.listen_with(&ca, node_threads.handle().clone()).await;
     let busy = Arc::new(Barrier::new(2));
     let (api, of_thread) = (server.api.clone(), busy.clone());
     // It also leaves a read barrier unfinished.
     node_threads.spawn(async move { (api.newest_version().now_or_never(), of_thread.wait(), of_thread.wait()) });
     busy.wait();
     let list = async |user, group| {
-        let tls = tokio_rustls::TlsConnector::from(Arc::new(authority.client_config(user, Some(group))));
+        let tls = tokio_rustls::TlsConnector::from(Arc::new(ca.client_config(user, Some(group))));
         let stream = TcpStream::connect(address).await.unwrap();
         let stream = tls.connect(ServerName::try_from("localhost").unwrap(), stream).await.unwrap();
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();

@@ -8,7 +8,7 @@ use trireme_primitives::clock::Clock;
 use trireme_schema::json::Json;
 use trireme_x509::{Purpose, Roots, pem};
 
-use crate::support::{Authority, TestServer, empty_store};
+use crate::support::{CertificateAuthority, TestServer, empty_store};
 
 const REQUESTS: &str = "/apis/certificates.k8s.io/v1beta1/namespaces/default/podcertificaterequests";
 
@@ -83,7 +83,7 @@ async fn the_built_in_signer_certifies_a_pod_for_its_namespace_only() {
 
 #[tokio::test]
 async fn the_ca_of_the_cluster_is_published_and_signs_no_pods() {
-    let cluster_ca = Authority::new();
+    let cluster_ca = CertificateAuthority::new();
     let root_ca = Some(cluster_ca.certificate.clone());
     let server = TestServer::configured(empty_store(), |config| config.security.service_accounts.root_ca = root_ca).await;
     let server = server.leading();

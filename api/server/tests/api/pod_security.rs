@@ -25,13 +25,13 @@ fn enforcing(level: &str) -> Value {
 
 #[tokio::test]
 async fn the_default_level_applies_to_all_that_are_not_exempt() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for (name, text) in [("admission", ADMISSION), ("levels", LEVELS)] {
-        std::fs::write(folder.path().join(name), text).unwrap();
+        std::fs::write(dir.path().join(name), text).unwrap();
     }
     let server = TestServer::configured(empty_store(), |config| {
         config.security.admission.pod_security =
-            PodSecurityConfig::load(&config.security.files, &folder.path().join("admission")).unwrap();
+            PodSecurityConfig::load(&config.security.files, &dir.path().join("admission")).unwrap();
     })
     .await;
     server.post("/apis/node.k8s.io/v1/runtimeclasses", &json!({ "metadata": { "name": "box" }, "handler": "box" })).await;

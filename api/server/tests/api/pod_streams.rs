@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_tungstenite::{WebSocketStream, tungstenite::protocol::Role};
 
 use crate::support::{
-    Authority, CONNECTION_AGE, TestServer,
+    CONNECTION_AGE, CertificateAuthority, TestServer,
     http::{Upgraded, start_agent},
 };
 
@@ -18,8 +18,8 @@ const POD: &str = "/api/v1/namespaces/default/pods/p";
 
 #[tokio::test]
 async fn a_log_comes_from_the_agent_of_the_pods_node() {
-    let authority = Authority::new();
-    let server = TestServer::with_pod_on_node(&authority, start_agent(&authority, "n1").await).await;
+    let ca = CertificateAuthority::new();
+    let server = TestServer::with_pod_on_node(&ca, start_agent(&ca, "n1").await).await;
     let log = async |query: &str| server.get(&format!("{POD}/log?{query}")).await;
     let found = log("container=a&tailLines=5&follow=true&pretty=1").await;
     assert_eq!((found.code, found.headers["content-type"].as_bytes()), (200, b"text/plain".as_slice()));
@@ -37,7 +37,7 @@ async fn a_log_comes_from_the_agent_of_the_pods_node() {
     assert_eq!(server.get("/api/v1/namespaces/default/pods/waiting/log").await.code, 204);
 
     // A node cannot redirect the request to another server.
-    server.set_agent_address(start_agent(&authority, "n2").await).await;
+    server.set_agent_address(start_agent(&ca, "n2").await).await;
     let elsewhere = log("container=a").await;
     let why = "is \"system:node:n2\", not the agent of node \"n1\"";
     assert!(elsewhere.code == 500 && elsewhere.message().ends_with(why), "{}", elsewhere.message());
@@ -55,8 +55,8 @@ fn upgrade(method: &str, path: &str) -> http::request::Builder {
 /// What `kubectl exec`, `attach` and `port-forward` send.
 #[tokio::test]
 async fn streams_are_joined_with_the_agent() {
-    let authority = Authority::new();
-    let server = TestServer::with_pod_on_node(&authority, start_agent(&authority, "n1").await).await;
+    let ca = CertificateAuthority::new();
+    let server = TestServer::with_pod_on_node(&ca, start_agent(&ca, "n1").await).await;
     for (method, path, expected) in [
         (
             "POST",
@@ -67,7 +67,7 @@ async fn streams_are_joined_with_the_agent() {
         ("POST", "/portforward?ports=80&ports=81", "/portForward/default/p?port=80,81"),
     ] {
         let request = upgrade(method, path).header("upgrade", "SPDY/3.1").header("authorization", "Basic secret");
-        let mut client = server.upgrade(&authority, request).await.expect("it is accepted");
+        let mut client = server.upgrade(&ca, request).await.expect("it is accepted");
         assert_eq!(client.headers["upgrade"], "SPDY/3.1");
         assert_eq!(client.read().await, format!("{method} {expected}\n"));
         client.stream.write_all(b"ping").await.expect("it is open");
@@ -81,14 +81,14 @@ async fn streams_are_joined_with_the_agent() {
 /// A connection gets no new requests after some time, but that must not end a command that still runs.
 #[tokio::test]
 async fn a_stream_outlives_the_age_of_connections_and_is_counted_until_it_ends() {
-    let authority = Authority::new();
-    let server = TestServer::with_pod_on_node(&authority, start_agent(&authority, "n1").await).await;
+    let ca = CertificateAuthority::new();
+    let server = TestServer::with_pod_on_node(&ca, start_agent(&ca, "n1").await).await;
     let is_open = async |count: usize| {
         let metrics = server.get("/metrics").await.body;
         String::from_utf8_lossy(&metrics).contains(&format!("apiserver_open_streams {count}\n"))
     };
     let request = upgrade("POST", "/exec?container=a&command=x").header("upgrade", "SPDY/3.1");
-    let mut client = server.upgrade(&authority, request).await.expect("it is accepted");
+    let mut client = server.upgrade(&ca, request).await.expect("it is accepted");
     client.read().await;
     tokio::time::sleep(CONNECTION_AGE * 2 + Duration::from_millis(200)).await;
     client.stream.write_all(b"ping").await.expect("it is open");
@@ -105,8 +105,8 @@ async fn a_stream_outlives_the_age_of_connections_and_is_counted_until_it_ends()
 
 #[tokio::test]
 async fn invalid_streams_are_refused_as_in_kubernetes() {
-    let authority = Authority::new();
-    let server = TestServer::with_pod_on_node(&authority, start_agent(&authority, "n1").await).await;
+    let ca = CertificateAuthority::new();
+    let server = TestServer::with_pod_on_node(&ca, start_agent(&ca, "n1").await).await;
     let waiting = json!({ "metadata": { "name": "waiting" }, "spec": { "containers": [{ "name": "a", "image": "i" }] } });
     server.post("/api/v1/namespaces/default/pods", &waiting).await;
     for (path, code, message) in [
@@ -115,14 +115,14 @@ async fn invalid_streams_are_refused_as_in_kubernetes() {
         ("/exec?container=a&dryRun=All", 400, "dryRun is not supported"),
         ("/exec/more?container=a", 404, "the server could not find the requested resource"),
     ] {
-        let refused = server.upgrade(&authority, upgrade("POST", path).header("upgrade", "SPDY/3.1")).await.map(|_| ());
+        let refused = server.upgrade(&ca, upgrade("POST", path).header("upgrade", "SPDY/3.1")).await.map(|_| ());
         let refused = refused.expect_err("it is refused");
         assert_eq!(refused.status(), code, "{path}");
         let status: Value = serde_json::from_slice(&refused.collect().await.expect("a body").to_bytes()).expect("JSON");
         assert_eq!(status["message"], message, "{path}");
     }
     // The client gets the agent's own error.
-    let refused = server.upgrade(&authority, upgrade("POST", "/exec?container=b").header("upgrade", "SPDY/3.1")).await;
+    let refused = server.upgrade(&ca, upgrade("POST", "/exec?container=b").header("upgrade", "SPDY/3.1")).await;
     let refused = refused.map(|_| ()).expect_err("it is refused");
     assert_eq!(
         (refused.status().as_u16(), refused.collect().await.expect("a body").to_bytes().as_ref()),
@@ -137,8 +137,8 @@ async fn invalid_streams_are_refused_as_in_kubernetes() {
 /// The conformance test "should support retrieving logs from the container over websockets".
 #[tokio::test]
 async fn a_log_can_be_read_over_web_socket() {
-    let authority = Authority::new();
-    let server = TestServer::with_pod_on_node(&authority, start_agent(&authority, "n1").await).await;
+    let ca = CertificateAuthority::new();
+    let server = TestServer::with_pod_on_node(&ca, start_agent(&ca, "n1").await).await;
     for (protocol, expected) in
         [("binary.k8s.io", "/containerLogs/default/p/a?"), ("base64.binary.k8s.io", "L2NvbnRhaW5lckxvZ3MvZGVmYXVsdC9wL2E/")]
     {
@@ -147,7 +147,7 @@ async fn a_log_can_be_read_over_web_socket() {
             .header("sec-websocket-version", "13")
             .header("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ==")
             .header("sec-websocket-protocol", protocol);
-        let Upgraded { headers, stream } = server.upgrade(&authority, request).await.expect("it is accepted");
+        let Upgraded { headers, stream } = server.upgrade(&ca, request).await.expect("it is accepted");
         assert_eq!(headers["sec-websocket-accept"], "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=");
         assert_eq!(headers["sec-websocket-protocol"], protocol);
         let mut socket = WebSocketStream::from_raw_socket(stream, Role::Client, None).await;

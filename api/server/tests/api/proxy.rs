@@ -6,26 +6,26 @@ use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 
 use crate::support::{
-    Authority, TestServer,
-    http::{Answer, answer, echo, serve, start_agent},
+    CertificateAuthority, TestServer,
+    http::{MockResponse, echo, respond, serve, start_agent},
 };
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const SERVICES: &str = "/api/v1/namespaces/default/services";
 
 /// The web server of the pod `p`. It says what it was asked.
-async fn web(request: Request<hyper::body::Incoming>) -> Answer {
+async fn web(request: Request<hyper::body::Incoming>) -> MockResponse {
     if request.headers().contains_key("upgrade") {
         return echo(request);
     }
-    let header = |answer: Answer, name: &'static str, value: &'static str| {
-        let (mut parts, body) = answer.into_parts();
+    let header = |response: MockResponse, name: &'static str, value: &'static str| {
+        let (mut parts, body) = response.into_parts();
         parts.headers.insert(name, http::HeaderValue::from_static(value));
-        Answer::from_parts(parts, body)
+        MockResponse::from_parts(parts, body)
     };
     match request.uri().path() {
-        "/page" => header(answer(200, "<a href=\"/rewriteme\">test</a>"), "content-type", "text/html; charset=utf-8"),
-        "/redirect" => header(answer(302, ""), "location", "/login?next=/"),
+        "/page" => header(respond(200, "<a href=\"/rewriteme\">test</a>"), "content-type", "text/html; charset=utf-8"),
+        "/redirect" => header(respond(302, ""), "location", "/login?next=/"),
         _ => {
             let names = ["host", "x-forwarded-uri", "authorization", "x-own"];
             let headers: Vec<String> = names
@@ -34,15 +34,15 @@ async fn web(request: Request<hyper::body::Incoming>) -> Answer {
                 .collect();
             let line = format!("{} {}{} ", request.method(), request.uri(), headers.concat());
             let body = request.into_body().collect().await.expect("a body").to_bytes();
-            header(answer(200, [line.as_bytes(), &body].concat()), "access-control-allow-origin", "*")
+            header(respond(200, [line.as_bytes(), &body].concat()), "access-control-allow-origin", "*")
         }
     }
 }
 
 #[tokio::test]
 async fn requests_reach_pods_through_their_node() {
-    let authority = Authority::new();
-    let server = TestServer::with_pod_on_node(&authority, start_agent(&authority, "n1").await).await;
+    let ca = CertificateAuthority::new();
+    let server = TestServer::with_pod_on_node(&ca, start_agent(&ca, "n1").await).await;
     let port = serve(None, web).await.port();
     let pod = format!("{PODS}/p:{port}/proxy");
     for method in [Method::GET, Method::POST, Method::PUT, Method::PATCH, Method::DELETE, Method::OPTIONS] {
@@ -57,15 +57,15 @@ async fn requests_reach_pods_through_their_node() {
     assert_eq!(String::from_utf8_lossy(&page.body), format!("<a href=\"{pod}/rewriteme\">test</a>"));
     let redirect = server.get(&format!("{pod}/redirect")).await;
     assert_eq!((redirect.code, redirect.headers["location"].as_bytes()), (302, format!("{pod}/login?next=/").as_bytes()));
-    let folder = server.get(&format!("{pod}?a=b")).await;
-    assert_eq!((folder.code, folder.headers["location"].as_bytes()), (301, format!("{pod}/?a=b").as_bytes()));
+    let dir = server.get(&format!("{pod}?a=b")).await;
+    assert_eq!((dir.code, dir.headers["location"].as_bytes()), (301, format!("{pod}/?a=b").as_bytes()));
 
-    let secure = serve(Some(authority.server_config()), web).await.port();
+    let secure = serve(Some(ca.server_config()), web).await.port();
     let reply = server.get(&format!("{PODS}/https:p:{secure}/proxy/tls")).await;
     assert!(reply.body.starts_with(b"GET /tls "), "{:?}", reply.body);
 
     let request = Request::get(format!("{pod}/socket?a=b")).header("connection", "upgrade").header("upgrade", "websocket");
-    let mut socket = server.upgrade(&authority, request).await.expect("it is accepted");
+    let mut socket = server.upgrade(&ca, request).await.expect("it is accepted");
     assert_eq!(socket.read().await, "GET /socket?a=b\n");
     socket.stream.write_all(b"ping").await.expect("it is open");
     assert_eq!(socket.read().await, "ping");
@@ -73,8 +73,8 @@ async fn requests_reach_pods_through_their_node() {
 
 #[tokio::test]
 async fn servers_that_cannot_be_reached_are_reported_as_in_kubernetes() {
-    let authority = Authority::new();
-    let server = TestServer::with_pod_on_node(&authority, start_agent(&authority, "n1").await).await;
+    let ca = CertificateAuthority::new();
+    let server = TestServer::with_pod_on_node(&ca, start_agent(&ca, "n1").await).await;
     server.post(SERVICES, &json!({ "metadata": { "name": "s" }, "spec": { "ports": [{ "port": 80 }] } })).await;
     for (path, code, message) in [
         (format!("{PODS}/p:1/proxy/"), 503, "error trying to reach service: connection refused"),
@@ -94,8 +94,8 @@ async fn servers_that_cannot_be_reached_are_reported_as_in_kubernetes() {
 
 #[tokio::test]
 async fn other_ports_of_a_node_are_reached_only_where_its_agent_answers() {
-    let authority = Authority::new();
-    let server = TestServer::with_pod_on_node(&authority, start_agent(&authority, "n2").await).await;
+    let ca = CertificateAuthority::new();
+    let server = TestServer::with_pod_on_node(&ca, start_agent(&ca, "n2").await).await;
     let refused = server.get("/api/v1/nodes/n1:9100/proxy/").await;
     assert_eq!(refused.code, 503);
     assert!(refused.message().ends_with("not the agent of node \"n1\""), "{}", refused.message());
@@ -110,8 +110,8 @@ fn slice(name: &str, port: u16, endpoints: Value) -> Value {
 
 #[tokio::test]
 async fn a_service_leads_to_its_ready_pods_only() {
-    let authority = Authority::new();
-    let server = TestServer::with_pod_on_node(&authority, start_agent(&authority, "n1").await).await;
+    let ca = CertificateAuthority::new();
+    let server = TestServer::with_pod_on_node(&ca, start_agent(&ca, "n1").await).await;
     let port = serve(None, web).await.port();
     let ports = json!([{ "name": "web", "port": 80 }, { "name": "other", "port": 81 }]);
     server.post(SERVICES, &json!({ "metadata": { "name": "s" }, "spec": { "ports": ports } })).await;

@@ -1,4 +1,4 @@
-//! Kinds that are not stored: reviews agree with the answers to real requests, and bindings bind pods.
+//! Kinds that are not stored: reviews agree with the responses to real requests, and bindings bind pods.
 
 use http::Method;
 use serde_json::{Value, json};
@@ -81,7 +81,7 @@ async fn a_binding_names_its_pod() {
 }
 
 #[tokio::test]
-async fn masters_may_call_a_kubelet_and_have_no_other_rights_with_that_certificate() {
+async fn masters_may_call_a_kubelet_and_have_no_other_permissions_with_that_certificate() {
     let server = TestServer::start().await;
     for (subresource, expected) in [("proxy", true), ("log", true), ("status", false), ("", false)] {
         let asked = json!({ "verb": "get", "resource": "nodes", "subresource": subresource, "name": "n1" });

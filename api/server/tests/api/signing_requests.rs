@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use trireme_apiserver::{RequestContext, SignerConfig};
 use trireme_primitives::clock::{Clock, SystemClock};
 use trireme_schema::json::Json;
-use trireme_transport::certificates::{Authority, Certificate, Lifetime, Subject};
+use trireme_transport::certificates::{Certificate, CertificateAuthority, Lifetime, Subject};
 
 use crate::support::{Reply, TestServer};
 
@@ -21,25 +21,25 @@ const NODE: &str = "/O=system:nodes/CN=system:node:n1";
 
 struct Signing {
     server: TestServer,
-    folder: TempDir,
+    dir: TempDir,
 }
 
 impl Signing {
     async fn start() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        Authority::open(folder.path(), SystemClock.now()).unwrap();
-        Self { server: TestServer::with_all_kinds().await.leading(), folder }
+        let dir = tempfile::tempdir().unwrap();
+        CertificateAuthority::open(dir.path(), SystemClock.now()).unwrap();
+        Self { server: TestServer::with_all_kinds().await.leading(), dir }
     }
 
     fn start_signer(&self) {
-        let folder = self.folder.path().to_owned();
+        let dir = self.dir.path().to_owned();
         let masters = Subject::api("m1", vec![[10, 0, 0, 1].into()], &["*.lb.example".to_owned()]);
-        let load = Arc::new(move || Ok((Authority::load(&folder).unwrap(), masters.clone())));
+        let load = Arc::new(move || Ok((CertificateAuthority::load(&dir).unwrap(), masters.clone())));
         tokio::spawn(self.server.api.clone().sign_certificates(SignerConfig { load, lifetime: Lifetime::days(30) }));
     }
 
     fn openssl(&self, arguments: &str) -> String {
-        let output = Command::new("openssl").args(arguments.split_whitespace()).current_dir(&self.folder).output();
+        let output = Command::new("openssl").args(arguments.split_whitespace()).current_dir(&self.dir).output();
         let output = output.expect("openssl is installed");
         assert!(output.status.success(), "{arguments}: {output:?}");
         String::from_utf8(output.stdout).unwrap()
@@ -129,7 +129,7 @@ async fn signers_follow_their_rules_and_certify_no_master() {
     test.start_signer();
     for (number, (_, subject, expected)) in cases.iter().enumerate() {
         let outcome = test.outcome(&number.to_string()).await.map(|pem| {
-            std::fs::write(test.folder.path().join("new.crt"), pem).unwrap();
+            std::fs::write(test.dir.path().join("new.crt"), pem).unwrap();
             test.openssl("verify -x509_strict -CAfile ca.crt new.crt");
             test.openssl("x509 -in new.crt -noout -text -nameopt RFC2253")
         });

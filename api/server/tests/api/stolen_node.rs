@@ -12,7 +12,7 @@ use trireme_apiserver::{NodeClientConfig, NodeReach, RequestContext};
 use trireme_primitives::clock::{Clock, SystemClock};
 use trireme_schema::json::Json;
 use trireme_transport::{
-    certificates::{Authority, Lifetime, Subject},
+    certificates::{CertificateAuthority, Lifetime, Subject},
     serve::handshake,
     tls::{ClientCertificates, LiveCertificate},
 };
@@ -124,11 +124,11 @@ async fn the_documentation_lists_all_that_a_node_may_ask_for() {
 
 #[tokio::test]
 async fn a_node_gets_the_address_of_another_machine_only_if_its_certificate_has_it() {
-    let (folder, now) = (tempfile::tempdir().unwrap(), SystemClock.now());
-    let authority = Authority::open(folder.path(), now).unwrap();
+    let (dir, now) = (tempfile::tempdir().unwrap(), SystemClock.now());
+    let ca = CertificateAuthority::open(dir.path(), now).unwrap();
     let subject = Subject::node("a", ["127.0.0.1", "192.0.2.1"].map(|address| address.parse().unwrap()).into());
-    let credentials = authority.issue(&subject, Lifetime::days(1), now).unwrap();
-    let certificate = LiveCertificate::new(authority.certificate(), &credentials).unwrap();
+    let credentials = ca.issue(&subject, Lifetime::days(1), now).unwrap();
+    let certificate = LiveCertificate::new(ca.certificate(), &credentials).unwrap();
     let server = TestServer::reaching_nodes(NodeClientConfig {
         tls: certificate.client().unwrap(),
         reach: NodeReach::Loopback,

@@ -30,7 +30,7 @@ async fn stored_widgets(server: &TestServer) -> Vec<Value> {
 #[tokio::test]
 async fn a_migration_stores_all_objects_in_the_storage_version() {
     let server = TestServer::start().await.leading();
-    let definition = server.define_widgets(json!({ "type": "object" }), &["v1", "v2"]).await;
+    let crd = server.define_widgets(json!({ "type": "object" }), &["v1", "v2"]).await;
     for name in ["a", "b"] {
         assert_eq!(
             server
@@ -41,12 +41,12 @@ async fn a_migration_stores_all_objects_in_the_storage_version() {
         );
     }
     let store_as = |position: usize, is_stored: bool| json!({ "op": "replace", "path": format!("/spec/versions/{position}/storage"), "value": is_stored });
-    assert_eq!(server.patch(&definition, "json", &json!([store_as(0, false), store_as(1, true)])).await.code, 200);
+    assert_eq!(server.patch(&crd, "json", &json!([store_as(0, false), store_as(1, true)])).await.code, 200);
     assert_eq!(stored_widgets(&server).await, ["example.com/v1"; 2]);
 
     assert_eq!(migrate(&server, "widgets").await["type"], "Succeeded");
     assert_eq!(stored_widgets(&server).await, ["example.com/v2"; 2]);
-    assert_eq!(server.get(&definition).await.json().at("status.storedVersions"), &json!(["v2"]));
+    assert_eq!(server.get(&crd).await.json().at("status.storedVersions"), &json!(["v2"]));
 }
 
 #[tokio::test]

@@ -44,9 +44,9 @@ async fn deleted_objects_stay_until_their_last_user_is_gone() {
         assert_eq!(server.get(path).await.code, 200, "{path}");
     }
     server.delete(&format!("{pod}?gracePeriodSeconds=0")).await;
-    server.until(&protected[0], |answer| answer["code"] == 404).await;
+    server.until(&protected[0], |response| response["code"] == 404).await;
     assert_eq!(server.patch(&volume_status, "merge", &json!({ "status": { "phase": "Released" } })).await.code, 200);
     for path in &protected {
-        server.until(path, |answer| answer["code"] == 404).await;
+        server.until(path, |response| response["code"] == 404).await;
     }
 }

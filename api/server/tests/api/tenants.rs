@@ -112,15 +112,15 @@ async fn a_caller_has_a_limit_of_open_watches() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_has_a_limit_of_definitions() {
+async fn a_cluster_has_a_limit_of_crds() {
     let server = TestServer::start().await;
     let create = async |number: usize| {
         let schema = json!({ "openAPIV3Schema": { "type": "object" } });
         let version = json!({ "name": "v1", "served": true, "storage": true, "schema": schema });
         let names = json!({ "plural": format!("k{number}"), "kind": format!("K{number}") });
         let spec = json!({ "group": "example.com", "scope": "Cluster", "names": names, "versions": [version] });
-        let definition = json!({ "metadata": { "name": format!("k{number}.example.com") }, "spec": spec });
-        server.post("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", &definition).await
+        let crd = json!({ "metadata": { "name": format!("k{number}.example.com") }, "spec": spec });
+        server.post("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", &crd).await
     };
     for number in 0..10_000 {
         assert_eq!(create(number).await.code, 201);

@@ -8,7 +8,7 @@ use tokio_tungstenite::{
     tungstenite::{Message, protocol::Role},
 };
 
-use crate::support::{Authority, TestServer};
+use crate::support::{CertificateAuthority, TestServer};
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
@@ -22,13 +22,13 @@ fn watch(query: &str) -> Builder {
 
 #[tokio::test]
 async fn each_event_is_one_message() {
-    let (server, authority) = (TestServer::start().await, Authority::new());
+    let (server, ca) = (TestServer::start().await, CertificateAuthority::new());
     let texts = [("a", "two\nlines".to_owned()), ("b", "ü".repeat(100_000)), ("c", "short".to_owned())];
     for (name, text) in &texts {
         server.post(CONFIG_MAPS, &json!({ "metadata": { "name": name }, "data": { "text": text } })).await;
     }
     let open = async |request| {
-        let upgraded = server.upgrade(&authority, request).await.expect("it is accepted");
+        let upgraded = server.upgrade(&ca, request).await.expect("it is accepted");
         WebSocketStream::from_raw_socket(upgraded.stream, Role::Client, None).await
     };
     let mut json = open(watch("pretty=true").header("accept-encoding", "gzip")).await;
@@ -47,12 +47,12 @@ async fn each_event_is_one_message() {
 
 #[tokio::test]
 async fn a_bad_watch_is_refused_and_a_finished_one_is_closed() {
-    let (server, authority) = (TestServer::start().await, Authority::new());
-    let refused = server.upgrade(&authority, watch("labelSelector=(")).await.err();
+    let (server, ca) = (TestServer::start().await, CertificateAuthority::new());
+    let refused = server.upgrade(&ca, watch("labelSelector=(")).await.err();
     assert_eq!(refused.map(|response| response.status().as_u16()), Some(400));
 
     let request = watch("timeoutSeconds=1").header("sec-websocket-protocol", "base64.binary.k8s.io");
-    let upgraded = server.upgrade(&authority, request).await.expect("it is accepted");
+    let upgraded = server.upgrade(&ca, request).await.expect("it is accepted");
     assert_eq!(upgraded.headers["sec-websocket-protocol"], "base64.binary.k8s.io");
     let mut socket = WebSocketStream::from_raw_socket(upgraded.stream, Role::Client, None).await;
     assert!(matches!(socket.next().await, Some(Ok(Message::Close(_)))));
@@ -60,10 +60,10 @@ async fn a_bad_watch_is_refused_and_a_finished_one_is_closed() {
 
 #[tokio::test]
 async fn a_page_asks_for_tables_with_a_parameter() {
-    let (server, authority) = (TestServer::start().await, Authority::new());
+    let (server, ca) = (TestServer::start().await, CertificateAuthority::new());
     server.post(CONFIG_MAPS, &json!({ "metadata": { "name": "a" } })).await;
     let request = watch("accept=application%2Fjson%3Bas%3DTable%3Bg%3Dmeta.k8s.io%3Bv%3Dv1").header("accept", "*/*");
-    let upgraded = server.upgrade(&authority, request).await.expect("it is accepted");
+    let upgraded = server.upgrade(&ca, request).await.expect("it is accepted");
     let mut socket = WebSocketStream::from_raw_socket(upgraded.stream, Role::Client, None).await;
     let Some(Ok(Message::Text(event))) = socket.next().await else { panic!("no event") };
     assert_eq!(serde_json::from_str::<Value>(&event).expect("a whole event")["object"]["rows"][0]["cells"][0], "a");

@@ -95,7 +95,7 @@ impl EtcdClient {
                 }
             };
             match timeout(limit, call(master.channel)).await {
-                Ok(Ok(answer)) => return Ok(answer.into_inner()),
+                Ok(Ok(response)) => return Ok(response.into_inner()),
                 Ok(Err(status)) if should_try_next_master(&status) => {
                     failures.push(format!("{}: {}", master.name, Refused::from(&status)));
                 }

@@ -13,9 +13,9 @@ use trireme_transport::dial;
 
 use super::{endpoint::Endpoint, refused::Refused};
 
-/// Limits the answers that do not depend on how much the store holds.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Pieces of a snapshot, and ranges, may be larger than tonic's default limit.
+/// Limits the responses that do not depend on how much the store holds.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Chunks of a snapshot, and ranges, may be larger than tonic's default limit.
 const MAX_MESSAGE_BYTES: usize = 64 << 20;
 
 /// A connection to one master. Clones share it.
@@ -47,20 +47,20 @@ impl MasterConnection {
     /// The store's revision, from a linearizable read: the master has every write that was acknowledged before the call.
     pub async fn linearizable_revision(&self) -> Result<i64> {
         let nothing = RangeRequest { key: b"\0".to_vec().into(), count_only: true, ..RangeRequest::default() };
-        let answer = self.answer(ANSWER_TIMEOUT, self.key_values().range(nothing)).await?;
-        Ok(answer.header.map_or(0, |header| header.revision))
+        let response = self.call(RESPONSE_TIMEOUT, self.key_values().range(nothing)).await?;
+        Ok(response.header.map_or(0, |header| header.revision))
     }
 
     /// The newest revision that this master has.
     pub async fn own_revision(&self) -> Result<i64> {
-        let answer = self.answer(ANSWER_TIMEOUT, self.maintenance().status(StatusRequest::default())).await?;
-        Ok(answer.header.map_or(0, |header| header.revision))
+        let response = self.call(RESPONSE_TIMEOUT, self.maintenance().status(StatusRequest::default())).await?;
+        Ok(response.header.map_or(0, |header| header.revision))
     }
 
-    /// Waits for the answer to `call`. Errors name the master.
-    pub async fn answer<T>(&self, limit: Duration, call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T> {
-        let answer = timeout(limit, call).await.with_context(|| format!("{} did not respond within {limit:?}", self.name))?;
-        answer.map(Response::into_inner).map_err(|status| self.refusal(&status))
+    /// Waits for the response to `call`. Errors name the master.
+    pub async fn call<T>(&self, limit: Duration, call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T> {
+        let response = timeout(limit, call).await.with_context(|| format!("{} did not respond within {limit:?}", self.name))?;
+        response.map(Response::into_inner).map_err(|status| self.refusal(&status))
     }
 
     /// The error for a status that this master answered with.

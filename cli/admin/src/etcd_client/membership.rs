@@ -18,7 +18,7 @@ use super::{client::EtcdClient, endpoint::Endpoint};
 /// A change waits for a quorum, and sometimes for the election of a leader.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 const LIST_TIMEOUT: Duration = Duration::from_secs(6);
-/// Limits the connection and the answer together.
+/// Limits the connection and the response together.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl EtcdClient {

@@ -10,7 +10,7 @@ use trireme_etcd::{EtcdError, REASON};
 pub struct Refused {
     /// The named error, if it is one that commands handle.
     pub error: Option<EtcdError>,
-    /// What the user reads: Trireme's full reason if the answer has one, else etcd's words.
+    /// What the user reads: Trireme's full reason if the response has one, else etcd's words.
     reason: String,
 }
 

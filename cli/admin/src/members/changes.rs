@@ -1,4 +1,4 @@
-//! Changes of the group that succeed in spite of lost answers and masters that are not ready yet.
+//! Changes of the group that succeed in spite of lost responses and masters that are not ready yet.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ pub async fn promote_when_caught_up<F: Future<Output = Result<()>>>(
         let Err(error) = client.promote_member(id).await else { return Ok(()) };
         if let Some(refused) = error.downcast_ref::<Refused>() {
             match refused.error {
-                // An earlier request succeeded, and its answer was lost.
+                // An earlier request succeeded, and its response was lost.
                 Some(EtcdError::MemberNotLearner) => return Ok(()),
                 Some(
                     EtcdError::LearnerNotReady
@@ -42,12 +42,12 @@ pub async fn promote_when_caught_up<F: Future<Output = Result<()>>>(
     }
 }
 
-/// Removes a member. Succeeds too if the answer is lost and the member is gone.
+/// Removes a member. Succeeds too if the response is lost and the member is gone.
 pub async fn remove_member(client: &EtcdClient, list: &MemberList, id: u64, name: &str) -> Result<()> {
     // The member itself may stop before it answers, so it is asked last.
     let client = client.trying_last(&list.address_of(id));
     let Err(error) = client.remove_member(id).await else { return Ok(()) };
-    // A refusal too may be the answer to a repeated request whose first copy worked.
+    // A refusal too may be the response to a repeated request whose first copy worked.
     let is_gone = MemberList::fetch(&client).await.is_ok_and(|list| list.members.iter().all(|member| member.id.0 != id));
     if is_gone { Ok(()) } else { Err(error).with_context(|| format!("{name} cannot be removed")) }
 }

@@ -168,6 +168,6 @@ async fn check_supervisor(layout: &Layout) -> Result<()> {
 }
 
 async fn ask_supervisor(layout: &Layout, request: &Request) -> Result<Vec<Process>> {
-    let answer = control::ask(layout, request).await?;
-    answer.ok_or_else(|| layout.not_running())
+    let response = control::ask(layout, request).await?;
+    response.ok_or_else(|| layout.not_running())
 }

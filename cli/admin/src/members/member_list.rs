@@ -73,18 +73,18 @@ impl MemberList {
             members.chain(client.endpoints().iter().cloned()).map(|endpoint| endpoint.address).collect();
         addresses.sort();
         addresses.dedup();
-        let answers = join_all(addresses.iter().map(|address| client.status(address))).await;
-        Ok(Self::from_answers(listed.members, &answers.into_iter().flatten().collect::<Vec<_>>()))
+        let responses = join_all(addresses.iter().map(|address| client.status(address))).await;
+        Ok(Self::from_responses(listed.members, &responses.into_iter().flatten().collect::<Vec<_>>()))
     }
 
-    fn from_answers(members: Vec<Member>, answers: &[StatusResponse]) -> Self {
+    fn from_responses(members: Vec<Member>, responses: &[StatusResponse]) -> Self {
         let id_of = |status: &StatusResponse| status.header.as_ref().map_or(0, |header| header.member_id);
-        let newest = answers.iter().filter(|status| status.leader != 0).max_by_key(|status| status.raft_term);
+        let newest = responses.iter().filter(|status| status.leader != 0).max_by_key(|status| status.raft_term);
         let leader = newest.map_or(0, |status| status.leader);
-        let end = answers.iter().map(|status| status.raft_index).max().unwrap_or(0);
+        let end = responses.iter().map(|status| status.raft_index).max().unwrap_or(0);
         let rows = members.into_iter().map(|member| {
-            let answer = answers.iter().find(|status| id_of(status) == member.id);
-            let applied = answer.map(|status| status.raft_applied_index).or(member.applied_index);
+            let response = responses.iter().find(|status| id_of(status) == member.id);
+            let applied = response.map(|status| status.raft_applied_index).or(member.applied_index);
             let peer_url = member.peer_ur_ls.first().map_or("", String::as_str);
             MemberRow {
                 id: MemberId(member.id),
@@ -200,11 +200,11 @@ mod tests {
 
     fn list() -> MemberList {
         let members = vec![member(0x1b, "m2", false), member(0xa, "m1", false), member(3, "m4", true), member(0x12, "m3", false)];
-        MemberList::from_answers(members, &[status(0xa, 0x12, 4, 90), status(0x1b, 0x1b, 5, 100), status(3, 0x1b, 5, 7)])
+        MemberList::from_responses(members, &[status(0xa, 0x12, 4, 90), status(0x1b, 0x1b, 5, 100), status(3, 0x1b, 5, 7)])
     }
 
     #[test]
-    fn the_answer_of_the_newest_term_names_the_leader() {
+    fn the_response_of_the_newest_term_names_the_leader() {
         let list = list();
         let seen: Vec<_> = list.members.iter().map(|one| (one.name.as_str(), one.leader, one.voter, one.behind)).collect();
         let expected = [
@@ -226,7 +226,7 @@ mod tests {
         assert_eq!(list.find("1b").unwrap().name, "m2");
         let unknown = list.find("m9").unwrap_err().to_string();
         assert_eq!(unknown, "there is no member `m9`; the members are m1, m2, m3, m4");
-        let twins = MemberList::from_answers(vec![member(1, "m1", false), member(2, "m1", false)], &[]);
+        let twins = MemberList::from_responses(vec![member(1, "m1", false), member(2, "m1", false)], &[]);
         assert!(twins.find("m1").unwrap_err().to_string().contains("several members"));
     }
 }

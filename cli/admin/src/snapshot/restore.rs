@@ -1,5 +1,5 @@
-//! `trireme snapshot restore`: creates the data of a new cluster's masters. All of it is written to a staging folder and moved to
-//! the target when it is complete.
+//! `trireme snapshot restore`: creates the data of a new cluster's masters. All of it is written to a staging directory and moved
+//! to the target when it is complete.
 
 use std::{
     fs,
@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use trireme_consensus::{LOG_FOLDER, Member, Restore, RestoreError, STATE_FOLDER, restore};
+use trireme_consensus::{LOG_DIR, Member, Restore, RestoreError, STATE_DIR, restore};
 use trireme_localcluster::{
     args::{DataDirArgs, LifetimeArgs},
     layout::Layout,
@@ -32,7 +32,7 @@ use super::{
     snapshot_file,
 };
 
-/// The staging folder, inside the target.
+/// The staging directory, inside the target.
 const STAGING: &str = ".restoring";
 
 pub async fn run(args: RestoreArgs) -> Result<()> {
@@ -85,9 +85,9 @@ async fn plan_cluster(target: &Path, cluster: LocalClusterArgs) -> Result<Cluste
         api_switches,
         encrypt_pods,
     } = cluster;
-    let folder = DataDirArgs { data_dir: Some(target.to_owned()) };
+    let dir = DataDirArgs { data_dir: Some(target.to_owned()) };
     start::plan(&UpArgs {
-        folder,
+        dir,
         masters,
         nodes,
         zones,
@@ -106,7 +106,7 @@ async fn plan_cluster(target: &Path, cluster: LocalClusterArgs) -> Result<Cluste
     .await
 }
 
-/// Refuses a folder with content, which would mix with the restored data.
+/// Refuses a directory with content, which would mix with the restored data.
 fn check_empty(target: &Path) -> Result<()> {
     match fs::read_dir(target) {
         Ok(mut entries) => match entries.next() {
@@ -144,9 +144,9 @@ pub struct Restoration {
 }
 
 impl Restoration {
-    /// Creates the data folder of one master. Blocks.
+    /// Creates the data directory of one master. Blocks.
     pub fn restore_master(&self, name: &str, cluster_id: &str, members: &[InitialMember]) -> Result<Restored> {
-        self.write_staged(|staging| self.write_master(staging, name, cluster_id, members), &[STATE_FOLDER, LOG_FOLDER])
+        self.write_staged(|staging| self.write_master(staging, name, cluster_id, members), &[STATE_DIR, LOG_DIR])
     }
 
     fn restore_cluster(&self, spec: &ClusterSpec) -> Result<Restored> {
@@ -163,23 +163,23 @@ impl Restoration {
             ensure!(all.iter().all(|restored| *restored == first), "the masters were restored differently");
             Ok(first)
         };
-        // `cluster.yaml` makes the folder a cluster, so it is moved last.
+        // `cluster.yaml` makes the directory a cluster, so it is moved last.
         self.write_staged(write, &["processes", "cluster.yaml"])
     }
 
-    /// Calls `write` with the staging folder, then moves its `entries` to the target, in this order. Leaves nothing behind after
-    /// an error.
+    /// Calls `write` with the staging directory, then moves its `entries` to the target, in this order. Leaves nothing behind
+    /// after an error.
     fn write_staged<T>(&self, write: impl FnOnce(&Path) -> Result<T>, entries: &[&str]) -> Result<T> {
         let is_new = !self.target.exists();
         let staging = self.target.join(STAGING);
-        let result = certificates::create_private_folder(&staging).and_then(|()| write(&staging)).and_then(|written| {
+        let result = certificates::create_private_dir(&staging).and_then(|()| write(&staging)).and_then(|written| {
             for entry in entries {
                 let from = staging.join(entry);
                 let to = self.target.join(entry);
                 fs::rename(&from, &to).with_context(|| format!("cannot move {} to {}", from.display(), to.display()))?;
             }
             fs::remove_dir(&staging).with_context(|| format!("cannot remove {}", staging.display()))?;
-            let synced = fs::File::open(&self.target).and_then(|folder| folder.sync_all());
+            let synced = fs::File::open(&self.target).and_then(|dir| dir.sync_all());
             synced.with_context(|| format!("cannot sync {}", self.target.display()))?;
             Ok(written)
         });
@@ -197,13 +197,13 @@ impl Restoration {
         result
     }
 
-    /// Writes the data folder of one master.
-    fn write_master(&self, folder: &Path, name: &str, cluster_id: &str, members: &[InitialMember]) -> Result<Restored> {
-        certificates::create_private_folder(folder)?;
-        let failure = |part: &str| format!("cannot create the store in {}", folder.join(part).display());
-        let log = SegmentEngine::open(folder.join(LOG_FOLDER)).with_context(|| failure(LOG_FOLDER))?;
-        let state = RocksEngine::open(folder.join(STATE_FOLDER), RocksOptions::for_state());
-        let state = state.with_context(|| failure(STATE_FOLDER))?;
+    /// Writes the data directory of one master.
+    fn write_master(&self, dir: &Path, name: &str, cluster_id: &str, members: &[InitialMember]) -> Result<Restored> {
+        certificates::create_private_dir(dir)?;
+        let failure = |part: &str| format!("cannot create the store in {}", dir.join(part).display());
+        let log = SegmentEngine::open(dir.join(LOG_DIR)).with_context(|| failure(LOG_DIR))?;
+        let state = RocksEngine::open(dir.join(STATE_DIR), RocksOptions::for_state());
+        let state = state.with_context(|| failure(STATE_DIR))?;
         let described = |member: &InitialMember| {
             let id = MemberId::of_initial_master(cluster_id, &member.name);
             (id, Member { name: member.name.clone(), address: member.peer_address.clone(), ..Member::default() })
@@ -244,8 +244,8 @@ mod tests {
 
     #[test]
     fn a_failed_restoration_leaves_nothing_behind() {
-        let folder = tempfile::tempdir().unwrap();
-        let target = folder.path().join("new");
+        let dir = tempfile::tempdir().unwrap();
+        let target = dir.path().join("new");
         let restoration = Restoration { file: PathBuf::new(), target: target.clone(), bump_revision: 0 };
         let failed: Result<()> = restoration.write_staged(
             |staging| {
@@ -259,6 +259,6 @@ mod tests {
         restoration.write_staged(|staging| Ok(fs::write(staging.join("a"), "whole")?), &["a"]).unwrap();
         assert_eq!(fs::read_to_string(target.join("a")).unwrap(), "whole");
         assert!(check_empty(&target).is_err());
-        assert!(check_empty(&folder.path().join("other")).is_ok());
+        assert!(check_empty(&dir.path().join("other")).is_ok());
     }
 }

@@ -17,9 +17,9 @@ use super::{
 };
 use crate::etcd_client::EtcdClient;
 
-/// Limits the wait for each piece of the snapshot.
-const PIECE_TIMEOUT: Duration = Duration::from_secs(60);
-const PIECE_BYTES: usize = 1 << 20;
+/// Limits the wait for each chunk of the snapshot.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
+const CHUNK_BYTES: usize = 1 << 20;
 
 pub async fn run(args: SaveArgs) -> Result<()> {
     let existing = if args.force { Existing::Replace } else { Existing::Refuse };
@@ -31,14 +31,14 @@ pub async fn save(client: &EtcdClient, file: &Path, existing: Existing) -> Resul
     let mut partial = PartialFile::create(file, existing)?;
     // This master has every write that was acknowledged before the command.
     let master = client.connect_to_any().await?;
-    let mut pieces = master.answer(PIECE_TIMEOUT, master.maintenance().snapshot(SnapshotRequest {})).await?;
+    let mut chunks = master.call(CHUNK_TIMEOUT, master.maintenance().snapshot(SnapshotRequest {})).await?;
     let mut remaining = None;
     while remaining != Some(0) {
-        let next = tokio::time::timeout(PIECE_TIMEOUT, pieces.message()).await;
+        let next = tokio::time::timeout(CHUNK_TIMEOUT, chunks.message()).await;
         let next = next.with_context(|| format!("{} stopped sending", master.name))?;
-        let Some(piece) = next.map_err(|status| master.refusal(&status))? else { break };
-        remaining = Some(piece.remaining_bytes);
-        partial.write(&piece.blob)?;
+        let Some(chunk) = next.map_err(|status| master.refusal(&status))? else { break };
+        remaining = Some(chunk.remaining_bytes);
+        partial.write(&chunk.blob)?;
     }
     let description = trireme_system::spawn_blocking(move || partial.finish()).await??;
     say!(
@@ -55,8 +55,8 @@ pub async fn save(client: &EtcdClient, file: &Path, existing: Existing) -> Resul
 pub fn export(state: &StateMachine, file: &Path, now: Timestamp) -> Result<Description> {
     let mut partial = PartialFile::create(file, Existing::Replace)?;
     let mut snapshot = PortableSnapshot::taken_at(state.begin_snapshot()?, now.as_millisecond().try_into().ok())?;
-    while let Some(piece) = snapshot.read(PIECE_BYTES)? {
-        partial.write(&piece)?;
+    while let Some(chunk) = snapshot.read(CHUNK_BYTES)? {
+        partial.write(&chunk)?;
     }
     partial.finish()
 }

@@ -41,8 +41,8 @@ impl PartialFile {
         Ok(Self { file, path, target: target.to_owned(), existing, is_finished: false })
     }
 
-    pub fn write(&mut self, piece: &[u8]) -> Result<()> {
-        self.file.write_all(piece).with_context(|| format!("cannot write {}", self.path.display()))
+    pub fn write(&mut self, chunk: &[u8]) -> Result<()> {
+        self.file.write_all(chunk).with_context(|| format!("cannot write {}", self.path.display()))
     }
 
     /// Syncs the file, checks that it is a whole snapshot, and moves it to the target.
@@ -54,9 +54,9 @@ impl PartialFile {
         check_free(&self.target, self.existing)?;
         fs::rename(&self.path, &self.target).with_context(|| format!("cannot write {}", self.target.display()))?;
         self.is_finished = true;
-        let folder = self.target.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        let synced = File::open(folder).and_then(|folder| folder.sync_all());
-        synced.with_context(|| format!("cannot sync {}", folder.display()))?;
+        let dir = self.target.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let synced = File::open(dir).and_then(|dir| dir.sync_all());
+        synced.with_context(|| format!("cannot sync {}", dir.display()))?;
         Ok(description)
     }
 }
@@ -112,7 +112,7 @@ mod tests {
 
     use super::*;
 
-    fn pieces() -> Vec<bytes::Bytes> {
+    fn chunks() -> Vec<bytes::Bytes> {
         let store = LocalStore::in_memory().unwrap();
         let put = Operation::put("key", "value");
         store.apply(Command::Transact(Transaction { success: vec![put], ..Transaction::default() })).unwrap();
@@ -122,21 +122,21 @@ mod tests {
 
     #[test]
     fn a_saved_file_is_whole_and_private_and_replaces_another_only_with_force() {
-        let folder = tempfile::tempdir().unwrap();
-        let target = folder.path().join("snapshot");
-        let write = |existing, pieces: &[bytes::Bytes]| {
+        let dir = tempfile::tempdir().unwrap();
+        let target = dir.path().join("snapshot");
+        let write = |existing, chunks: &[bytes::Bytes]| {
             let mut partial = PartialFile::create(&target, existing)?;
-            pieces.iter().try_for_each(|piece| partial.write(piece))?;
+            chunks.iter().try_for_each(|chunk| partial.write(chunk))?;
             partial.finish()
         };
-        let pieces = pieces();
-        assert!(write(Existing::Refuse, &pieces[..pieces.len() - 1]).is_err(), "it is cut off");
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
-        assert_eq!(write(Existing::Refuse, &pieces).unwrap().keys, 1);
+        let chunks = chunks();
+        assert!(write(Existing::Refuse, &chunks[..chunks.len() - 1]).is_err(), "it is cut off");
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+        assert_eq!(write(Existing::Refuse, &chunks).unwrap().keys, 1);
         assert_eq!(fs::metadata(&target).unwrap().permissions().mode() & 0o777, 0o600);
-        assert!(write(Existing::Refuse, &pieces).unwrap_err().to_string().contains("--force"));
-        write(Existing::Replace, &pieces).unwrap();
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+        assert!(write(Existing::Refuse, &chunks).unwrap_err().to_string().contains("--force"));
+        write(Existing::Replace, &chunks).unwrap();
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
         assert_eq!(verify(&target).unwrap().keys, 1);
         fs::write(&target, "something else").unwrap();
         assert!(verify(&target).unwrap_err().to_string().contains("this is not a Trireme snapshot"));

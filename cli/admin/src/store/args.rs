@@ -42,7 +42,7 @@ pub struct CompactArgs {
     pub cluster: ClusterArgs,
 }
 
-/// `--data-dir` may name the data folder of a stopped master. Its files are read and never changed.
+/// `--data-dir` may name the data directory of a stopped master. Its files are read and never changed.
 #[derive(Debug, Args)]
 pub struct VerifyArgs {
     #[command(flatten)]

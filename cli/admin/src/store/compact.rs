@@ -17,7 +17,7 @@ pub async fn run(args: &CompactArgs) -> Result<()> {
         None => master.linearizable_revision().await?,
     };
     let compaction = CompactionRequest { revision, physical: true };
-    master.answer(COMPACTION_TIMEOUT, master.key_values().compact(compaction)).await?;
+    master.call(COMPACTION_TIMEOUT, master.key_values().compact(compaction)).await?;
     say!("Compacted: revisions before {revision} can no longer be read.");
     Ok(())
 }

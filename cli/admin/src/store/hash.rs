@@ -82,12 +82,12 @@ async fn fetch_hash(client: &EtcdClient, endpoint: &Endpoint, revision: i64) -> 
         }
         sleep(CATCH_UP_POLL).await;
     }
-    Ok(master.answer(HASH_TIMEOUT, master.maintenance().hash_kv(HashKvRequest { revision })).await?.hash)
+    Ok(master.call(HASH_TIMEOUT, master.maintenance().hash_kv(HashKvRequest { revision })).await?.hash)
 }
 
 /// Describes the agreement of all masters in one line, or fails if there is none.
 fn check_agreement(hashes: &Hashes) -> Result<String> {
-    let known: Vec<&str> = hashes.masters.iter().filter_map(|answer| answer.hash.as_deref()).collect();
+    let known: Vec<&str> = hashes.masters.iter().filter_map(|response| response.hash.as_deref()).collect();
     let first = known.first().context("no master returned its hash")?;
     let all = hashes.masters.len();
     let revision = hashes.revision;
@@ -106,9 +106,9 @@ fn check_agreement(hashes: &Hashes) -> Result<String> {
 fn table(hashes: &Hashes) -> Table {
     let mut table = Table::new();
     table.load_style(presets::NOTHING).set_width(u16::MAX).set_header(["MASTER", "REVISION", "HASH"]);
-    for answer in &hashes.masters {
-        let text = answer.hash.clone().or_else(|| answer.error.clone()).unwrap_or_default();
-        table.add_row([answer.master.clone(), hashes.revision.to_string(), text]);
+    for response in &hashes.masters {
+        let text = response.hash.clone().or_else(|| response.error.clone()).unwrap_or_default();
+        table.add_row([response.master.clone(), hashes.revision.to_string(), text]);
     }
     table
 }
@@ -118,8 +118,8 @@ mod tests {
     use super::*;
 
     fn agreement(hashes: &[Option<&str>]) -> Result<String> {
-        let answer = |hash: &Option<&str>| MasterHash { master: "m".into(), hash: hash.map(str::to_owned), error: None };
-        check_agreement(&Hashes { revision: 7, masters: hashes.iter().map(answer).collect() })
+        let response = |hash: &Option<&str>| MasterHash { master: "m".into(), hash: hash.map(str::to_owned), error: None };
+        check_agreement(&Hashes { revision: 7, masters: hashes.iter().map(response).collect() })
     }
 
     #[test]

@@ -1,11 +1,11 @@
-//! `trireme store verify`: checks the data folder of a stopped master, without changing it.
+//! `trireme store verify`: checks the data directory of a stopped master, without changing it.
 
 use std::{fs::File, path::Path};
 
 use anyhow::{Context, Result, bail};
 use nix::fcntl::{FcntlArg, fcntl};
 use serde::Serialize;
-use trireme_consensus::{LOG_FOLDER, STATE_FOLDER};
+use trireme_consensus::{LOG_DIR, STATE_DIR};
 use trireme_output::{OutputFormat, say};
 use trireme_storage::{
     engine::rocks::reader::RocksReader,
@@ -17,7 +17,8 @@ use super::{args::VerifyArgs, hash};
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Verification {
-    folder: String,
+    #[serde(rename = "folder")]
+    dir: String,
     revision: u64,
     compacted_revision: u64,
     hash: String,
@@ -37,41 +38,40 @@ struct Verification {
 }
 
 pub async fn run(args: VerifyArgs) -> Result<()> {
-    let folder =
-        args.cluster.folder.data_dir.clone().filter(|folder| is_master_folder(folder) && args.cluster.endpoints.is_empty());
-    let Some(folder) = folder else {
+    let dir = args.cluster.dir.data_dir.clone().filter(|dir| is_master_dir(dir) && args.cluster.endpoints.is_empty());
+    let Some(dir) = dir else {
         return hash::compare(args.cluster.select()?.client(), None, args.output).await;
     };
-    let verification = trireme_system::spawn_blocking(move || check(&folder)).await??;
+    let verification = trireme_system::spawn_blocking(move || check(&dir)).await??;
     match args.output {
         OutputFormat::Json => say!("{}", serde_json::to_string_pretty(&verification)?),
         OutputFormat::Table => print(&verification),
     }
     if verification.wrong > 0 {
-        bail!("{} is damaged: {} errors; replace this master, or restore a snapshot", verification.folder, verification.wrong);
+        bail!("{} is damaged: {} errors; replace this master, or restore a snapshot", verification.dir, verification.wrong);
     }
     Ok(())
 }
 
-fn is_master_folder(folder: &Path) -> bool {
-    folder.join(STATE_FOLDER).is_dir() || folder.join(LOG_FOLDER).is_dir()
+fn is_master_dir(dir: &Path) -> bool {
+    dir.join(STATE_DIR).is_dir() || dir.join(LOG_DIR).is_dir()
 }
 
-fn check(folder: &Path) -> Result<Verification> {
-    let engines = [folder.join(STATE_FOLDER), folder.join(LOG_FOLDER)];
+fn check(dir: &Path) -> Result<Verification> {
+    let engines = [dir.join(STATE_DIR), dir.join(LOG_DIR)];
     for engine in &engines {
         if let Some(pid) = lock_holder(engine)? {
-            bail!("{} is in use by process {pid}; stop the master first", folder.display());
+            bail!("{} is in use by process {pid}; stop the master first", dir.display());
         }
     }
     let [state, log] = &engines;
     let state = verify::state(state).with_context(|| format!("cannot read the state in {}", state.display()))?;
     let log = verify::log(log).with_context(|| format!("cannot read the log in {}", log.display()))?;
-    Ok(summarize(folder, state, log))
+    Ok(summarize(dir, state, log))
 }
 
 /// Combines the reports on the state and on the Raft log.
-fn summarize(folder: &Path, state: Report, log: Report) -> Verification {
+fn summarize(dir: &Path, state: Report, log: Report) -> Verification {
     let held = match state.contents {
         Contents::State(held) => held,
         Contents::Nothing | Contents::Log(_) => Default::default(),
@@ -81,7 +81,7 @@ fn summarize(folder: &Path, state: Report, log: Report) -> Verification {
         Contents::Nothing | Contents::State(_) => Default::default(),
     };
     Verification {
-        folder: folder.display().to_string(),
+        dir: dir.display().to_string(),
         revision: held.revision.0,
         compacted_revision: held.compacted.0,
         hash: format!("{:016x}", held.hash),
@@ -102,7 +102,7 @@ fn print(verification: &Verification) {
     say!(
         "{}: revision {} (readable from {}), hash {}, {} keys, {} revisions with {} changes, {} leases, \
          {} log records, {:.1} MiB.",
-        verification.folder,
+        verification.dir,
         verification.revision,
         verification.compacted_revision,
         verification.hash,

@@ -1,4 +1,5 @@
-//! `trireme drill`: creates a Drill, follows it, and prints its report. The cluster carries it out, so this command may end at any time.
+//! `trireme drill`: creates a Drill, follows it, and prints its report. The cluster carries it out, so this command may end at
+//! any time.
 
 use std::time::Duration;
 
@@ -21,9 +22,9 @@ use crate::api_args::ApiArgs;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The master that this command uses may be in the zone.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the leader may take to start or refuse a drill, and the API to answer at all.
-const PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
 pub struct DrillArgs {
@@ -125,13 +126,13 @@ async fn create(client: &Client, args: &DrillArgs) -> Result<String> {
 async fn ask<T>(args: &ApiArgs, request: impl AsyncFn(Api<Drill>) -> kube::Result<T>) -> Result<T> {
     let began = Instant::now();
     loop {
-        let failure: anyhow::Error = match timeout(ANSWER_TIMEOUT, request(Api::all(args.connect().await?))).await {
-            Ok(Ok(answer)) => return Ok(answer),
+        let failure: anyhow::Error = match timeout(RESPONSE_TIMEOUT, request(Api::all(args.connect().await?))).await {
+            Ok(Ok(response)) => return Ok(response),
             Ok(Err(kube::Error::Api(status))) if status.code < 500 => bail!("{}", status.message),
             Ok(Err(error)) => error.into(),
             Err(elapsed) => elapsed.into(),
         };
-        if began.elapsed() >= PATIENCE {
+        if began.elapsed() >= START_TIMEOUT {
             return Err(failure.context("no master responds; nodes that cannot reach a master end a drill by themselves"));
         }
         sleep(POLL_INTERVAL).await;
@@ -145,7 +146,7 @@ async fn follow(args: &ApiArgs, name: &str) -> Result<Drill> {
     loop {
         let drill = ask(args, async |api| api.get(name).await).await?;
         match drill.status.phase {
-            DrillPhase::Pending if began.elapsed() >= PATIENCE => {
+            DrillPhase::Pending if began.elapsed() >= START_TIMEOUT => {
                 bail!("the leader does not start {name}; delete it with kubectl")
             }
             phase if phase == shown => {}

@@ -8,7 +8,7 @@ use http::Uri;
 use kube::Config;
 use trireme_output::{MAX_DURATION_SECONDS, OutputFormat};
 
-use super::target::Target;
+use super::target::TargetCluster;
 
 #[derive(Debug, Args)]
 pub struct ApiArgs {
@@ -121,15 +121,15 @@ impl ClusterArgs {
         !self.pids.is_empty() || !self.peer_pids.is_empty()
     }
 
-    pub async fn targets(&self) -> Result<Vec<Target>> {
+    pub async fn targets(&self) -> Result<Vec<TargetCluster>> {
         let config = match &self.kubeconfig {
             Some(path) => trireme_controlloop::client::kubeconfig::load(path, None).await?,
             None => self.config_from_flags(),
         };
-        let mut targets = vec![Target::new(&self.name, &config, &self.server, &self.pids).await?];
+        let mut targets = vec![TargetCluster::new(&self.name, &config, &self.server, &self.pids).await?];
         if let Some(path) = &self.peer_kubeconfig {
             targets.push(
-                Target::new(
+                TargetCluster::new(
                     &self.peer_name,
                     &trireme_controlloop::client::kubeconfig::load(path, None).await?,
                     &self.peer_server,

@@ -1,4 +1,4 @@
-//! A client of the Kubernetes API. In JSON it parses no answers, because it shares the machine with the servers.
+//! A client of the Kubernetes API. In JSON it parses no responses, because it shares the machine with the servers.
 
 use std::{ops::Range, sync::Arc};
 
@@ -52,12 +52,12 @@ impl Client {
         self.connection.call(request).await.with_context(|| format!("no response from {}", self.server))
     }
 
-    /// Sends a request that must succeed, and returns the whole answer.
+    /// Sends a request that must succeed, and returns the whole response.
     pub async fn send(&mut self, method: Method, path: &str, body: impl Into<Bytes>) -> Result<Bytes> {
         let response = self.request(method, path, body.into()).await?;
         let is_protobuf = response.headers().get(header::CONTENT_TYPE).is_some_and(|found| found == protobuf::MEDIA_TYPE);
-        let answer = successful(path, response).await?.collect().await?.to_bytes();
-        if is_protobuf { Ok(serde_json::to_vec(&protobuf::decode(&answer, ("", ""))?)?.into()) } else { Ok(answer) }
+        let reply = successful(path, response).await?.collect().await?.to_bytes();
+        if is_protobuf { Ok(serde_json::to_vec(&protobuf::decode(&reply, ("", ""))?)?.into()) } else { Ok(reply) }
     }
 
     /// The status of a GET, which may fail.
@@ -77,7 +77,7 @@ impl Client {
         let response = self.request(Method::DELETE, path, Bytes::new()).await?;
         let body =
             if response.status() == StatusCode::NOT_FOUND { response.into_body() } else { successful(path, response).await? };
-        // An unread answer resets its stream, and servers close connections with many resets.
+        // An unread response resets its stream, and servers close connections with many resets.
         body.collect().await?;
         Ok(())
     }
@@ -92,7 +92,7 @@ async fn successful(path: &str, response: Response<Incoming>) -> Result<Incoming
     Ok(response.into_body())
 }
 
-/// The next piece of an answer; `None` at its end.
+/// The next chunk of a response; `None` at its end.
 pub async fn next_chunk(body: &mut Incoming) -> Result<Option<Bytes>> {
     Ok(body.frame().await.transpose()?.and_then(|frame| frame.into_data().ok()))
 }

@@ -20,7 +20,7 @@ use crate::measure::{
     report::{Figure, Figures},
 };
 
-/// How much of each end of an answer is kept. The metadata of a list, or the last event of a stream, must fit.
+/// How much of each end of a response is kept. The metadata of a list, or the last event of a stream, must fit.
 const END_BYTES: usize = 2048;
 /// Much shorter than a real node's, so that no stall falls between two heartbeats.
 const HEARTBEAT_PAUSE: Duration = Duration::from_millis(50);
@@ -44,7 +44,7 @@ pub const FORMS: [(&str, Form); 6] = [
     ("protobuf", Form::Protobuf),
 ];
 
-/// The size of an answer, and its two ends.
+/// The size of a response, and its two ends.
 #[derive(Default)]
 struct Skimmed {
     bytes: usize,
@@ -67,19 +67,19 @@ impl Skimmed {
     }
 }
 
-/// Reads an answer to its end. A streamed list ends with the bookmark after the initial events.
+/// Reads a response to its end. A streamed list ends with the bookmark after the initial events.
 async fn skim(client: &mut Client, path: &str, form: Form) -> Result<Skimmed> {
     let bookmark = memmem::Finder::new("k8s.io/initial-events-end");
     let mut body = client.stream(path).await?;
-    let mut answer = Skimmed::default();
+    let mut response = Skimmed::default();
     while let Some(chunk) = next_chunk(&mut body).await? {
-        answer.push(&chunk);
-        if form == Form::Streamed && bookmark.find(&answer.tail).is_some() {
-            return Ok(answer);
+        response.push(&chunk);
+        if form == Form::Streamed && bookmark.find(&response.tail).is_some() {
+            return Ok(response);
         }
     }
-    ensure!(form != Form::Streamed, "the streamed list ended early: {}", String::from_utf8_lossy(&answer.tail).trim());
-    Ok(answer)
+    ensure!(form != Form::Streamed, "the streamed list ended early: {}", String::from_utf8_lossy(&response.tail).trim());
+    Ok(response)
 }
 
 /// Lists a collection, and returns how many bytes the server sent.
@@ -122,7 +122,7 @@ pub async fn run(namespace: &Namespace, form: Form, count: u64) -> Result<Figure
             return Ok([(Figure::FailedLists, count as f64)].into());
         }
     };
-    figures.insert(Figure::AnswerKibibytes, bytes.get() as f64 / 1024.0);
+    figures.insert(Figure::ResponseKibibytes, bytes.get() as f64 / 1024.0);
     Ok(figures)
 }
 
@@ -180,9 +180,9 @@ mod tests {
             (format!(r#"{{"metadata":{{}},{items}}}"#), None),
         ] {
             for size in [1, 7, END_BYTES + 1, page.len()] {
-                let mut answer = Skimmed::default();
-                page.as_bytes().chunks(size).for_each(|chunk| answer.push(chunk));
-                assert_eq!((answer.bytes, answer.continue_token().as_deref()), (page.len(), token));
+                let mut response = Skimmed::default();
+                page.as_bytes().chunks(size).for_each(|chunk| response.push(chunk));
+                assert_eq!((response.bytes, response.continue_token().as_deref()), (page.len(), token));
             }
         }
     }

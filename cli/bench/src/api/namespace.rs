@@ -9,7 +9,7 @@ use trireme_output::remark;
 
 use super::{
     client::{Client, string_field},
-    target::Target,
+    target::TargetCluster,
 };
 use crate::measure::load::{self, Measurement};
 
@@ -74,7 +74,7 @@ impl Collection {
     }
 
     /// Creates or deletes objects until there are `count`.
-    pub async fn resize(&self, target: &Target, count: u64) -> Result<()> {
+    pub async fn resize(&self, target: &TargetCluster, count: u64) -> Result<()> {
         let end = self.end.get();
         if end.abs_diff(count) > BATCH_OBJECTS as u64 {
             remark!("{}: going from {end} to {count} objects in {}", target.name, self.path);
@@ -120,7 +120,7 @@ fn pod_to_bind(namespace: &str, spread_constraints: Value) -> Value {
 }
 
 pub struct Namespace {
-    pub target: Target,
+    pub target: TargetCluster,
     pub name: String,
     /// Each has the label `bench` and the key `counter`.
     pub config_maps: Collection,
@@ -146,7 +146,7 @@ pub struct Namespace {
 
 impl Namespace {
     /// Creates a namespace with a new name.
-    pub async fn create(target: Target, value_bytes: usize) -> Result<Self> {
+    pub async fn create(target: TargetCluster, value_bytes: usize) -> Result<Self> {
         let body = json!({ "metadata": { "generateName": "trireme-bench-" } }).to_string();
         let created = target.client().await?.send(Method::POST, "/api/v1/namespaces", body).await?;
         let name = string_field(&created, "name").context("the new namespace has no name")?.to_owned();

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::{
     client::{Client, string_field},
     namespace::Namespace,
-    target::Target,
+    target::TargetCluster,
 };
 use crate::measure::{
     load::{self, Measurement},
@@ -83,8 +83,8 @@ pub async fn revoke(namespace: &Namespace, roles: u64, duration: Duration) -> Re
 
 pub async fn sign_in(client: &mut Client, namespace: &Namespace, account: u64) -> Result<()> {
     let path = format!("{}/token", namespace.service_accounts.object_path(account));
-    let answer = namespace.target.client().await?.send(Method::POST, &path, r#"{"spec":{}}"#).await?;
-    let token = string_field(&answer, "token").context("the TokenRequest has no token")?;
+    let response = namespace.target.client().await?.send(Method::POST, &path, r#"{"spec":{}}"#).await?;
+    let token = string_field(&response, "token").context("the TokenRequest has no token")?;
     client.headers.insert(header::AUTHORIZATION, format!("Bearer {token}").parse()?);
     Ok(())
 }
@@ -102,7 +102,7 @@ pub async fn wait_for(client: &mut Client, path: &str, wanted: StatusCode) -> Re
     }
 }
 
-async fn metrics_of_all(target: &Target) -> Result<String> {
+async fn metrics_of_all(target: &TargetCluster) -> Result<String> {
     let mut metrics = String::new();
     for mut client in target.client_of_each_server().await? {
         metrics += str::from_utf8(&client.send(Method::GET, "/metrics", "").await?)?;

@@ -22,7 +22,7 @@ use crate::{
 const MAX_CLIENTS_PER_CONNECTION: usize = 64;
 
 #[derive(Clone)]
-pub struct Target {
+pub struct TargetCluster {
     pub name: String,
     servers: Vec<Uri>,
     tls: ClientConfig,
@@ -30,11 +30,11 @@ pub struct Target {
     anonymous_tls: ClientConfig,
     headers: HeaderMap,
     pids: Vec<i32>,
-    /// See [`Target::measured_clients`].
+    /// See [`TargetCluster::measured_clients`].
     pub as_client_go: bool,
 }
 
-impl Target {
+impl TargetCluster {
     /// Without `servers`, the requests go to the server in `config`.
     pub async fn new(name: &str, config: &Config, servers: &[Uri], pids: &[i32]) -> Result<Self> {
         let servers = if servers.is_empty() { vec![config.cluster_url.clone()] } else { servers.to_vec() };

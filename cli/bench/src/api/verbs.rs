@@ -77,14 +77,14 @@ pub async fn run(namespace: &Namespace, verb: Verb, clients: usize, objects: u64
 }
 
 /// Gives each client a ConfigMap, and lets it repeat a request. Creating and reading the ConfigMaps is the warm-up.
-async fn repeat<Answer>(
+async fn repeat<Response>(
     namespace: &Namespace,
     clients: usize,
     duration: Duration,
-    request: fn(Owner, u64) -> Answer,
+    request: fn(Owner, u64) -> Response,
 ) -> Result<Figures>
 where
-    Answer: Future<Output = Result<Owner>> + Send + 'static,
+    Response: Future<Output = Result<Owner>> + Send + 'static,
 {
     let Namespace { target, config_maps, .. } = namespace;
     config_maps.resize(target, clients as u64).await?;

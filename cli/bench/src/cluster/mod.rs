@@ -49,16 +49,16 @@ pub struct ClusterArgs {
 /// When the cluster does not start, a master does not recover, or an acknowledged write is missing at the end.
 pub fn run(args: &ClusterArgs) -> Result<()> {
     let binary = binary(args.binary.as_ref())?;
-    let folder = std::env::temp_dir().join(format!("trireme-bench-{}", std::process::id()));
+    let dir = std::env::temp_dir().join(format!("trireme-bench-{}", std::process::id()));
     remark!(
         "The cluster is in {0}. To delete it after an interruption: {1} down --purge --data-dir {0}",
-        folder.display(),
+        dir.display(),
         binary.display()
     );
     let started = now();
     // Only a master with its own network namespace can be disconnected.
     let network = if args.faults.contains(&Fault::CutOff) { "masters" } else { "none" };
-    let cluster = MeasuredCluster::start(binary, folder, args.port_base, 3, network)?;
+    let cluster = MeasuredCluster::start(binary, dir, args.port_base, 3, network)?;
     let ready = started.elapsed();
     std::thread::sleep(Duration::from_secs(args.rest_seconds));
     let memory = memory(&cluster)?;

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use trireme_localcluster::harness::{TestAuthority, output};
+use trireme_localcluster::harness::{TestCa, output};
 use trireme_output::remark;
 use trireme_transport::certificates::TlsPaths;
 
@@ -21,14 +21,14 @@ struct Member {
     name: String,
     client_url: String,
     peer_url: String,
-    /// The folder with its certificates.
+    /// The directory with its certificates.
     pki: PathBuf,
 }
 
 /// The running members. Dropping it kills them.
 pub struct Etcd {
-    folder: PathBuf,
-    /// The folder of the authority.
+    dir: PathBuf,
+    /// The directory of the CA.
     pki: PathBuf,
     version: String,
     members: Vec<Member>,
@@ -36,9 +36,9 @@ pub struct Etcd {
 }
 
 impl Etcd {
-    /// Starts three members with certificates from `authority`, and waits until they serve.
-    pub fn start(authority: &TestAuthority, folder: PathBuf, port_base: u16) -> Result<Self> {
-        fs::create_dir_all(&folder)?;
+    /// Starts three members with certificates from `ca`, and waits until they serve.
+    pub fn start(ca: &TestCa, dir: PathBuf, port_base: u16) -> Result<Self> {
+        fs::create_dir_all(&dir)?;
         let version = output(Command::new("etcd").arg("--version"))?;
         let version = version.lines().next().and_then(|line| line.split_whitespace().last()).context("etcd prints no version")?;
         let members = (0..3).map(|number| {
@@ -46,13 +46,13 @@ impl Etcd {
             Ok(Member {
                 client_url: format!("https://127.0.0.1:{}", port_base + 2 * number),
                 peer_url: format!("https://127.0.0.1:{}", port_base + 2 * number + 1),
-                pki: authority.issue_master(&name, "etcd", IpAddr::V4(Ipv4Addr::LOCALHOST))?,
+                pki: ca.issue_master(&name, "etcd", IpAddr::V4(Ipv4Addr::LOCALHOST))?,
                 name,
             })
         });
         let members = members.collect::<Result<Vec<_>>>()?;
-        let pki = authority.folder().to_owned();
-        let mut etcd = Self { folder, pki, version: format!("etcd-{version}"), members, running: Vec::new() };
+        let pki = ca.dir().to_owned();
+        let mut etcd = Self { dir, pki, version: format!("etcd-{version}"), members, running: Vec::new() };
         etcd.restart()?;
         Ok(etcd)
     }
@@ -61,15 +61,15 @@ impl Etcd {
     pub fn restart(&mut self) -> Result<()> {
         let initial: Vec<String> = self.members.iter().map(|member| format!("{}={}", member.name, member.peer_url)).collect();
         for member in &self.members {
-            let api = TlsPaths::in_folder(&member.pki, "api");
-            let peer = TlsPaths::in_folder(&member.pki, "peer");
+            let api = TlsPaths::in_dir(&member.pki, "api");
+            let peer = TlsPaths::in_dir(&member.pki, "peer");
             let mut command = Command::new("etcd");
             command.args(["--name", &member.name, "--initial-cluster", &initial.join(","), "--log-level", "error"]);
             command.args(["--listen-client-urls", &member.client_url, "--advertise-client-urls", &member.client_url]);
             command.args(["--listen-peer-urls", &member.peer_url, "--initial-advertise-peer-urls", &member.peer_url]);
             command.args(["--client-cert-auth", "--peer-client-cert-auth"]);
             command.arg("--quota-backend-bytes").arg(QUOTA_BYTES.to_string());
-            command.arg("--data-dir").arg(self.folder.join(&member.name));
+            command.arg("--data-dir").arg(self.dir.join(&member.name));
             command
                 .arg("--trusted-ca-file")
                 .arg(&api.ca)
@@ -79,7 +79,7 @@ impl Etcd {
                 .arg(&api.key);
             command.arg("--peer-trusted-ca-file").arg(&peer.ca);
             command.arg("--peer-cert-file").arg(&peer.certificate).arg("--peer-key-file").arg(&peer.key);
-            let log = File::create(self.folder.join(format!("{}.log", member.name)))?;
+            let log = File::create(self.dir.join(format!("{}.log", member.name)))?;
             let child = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn();
             self.running.push(child.context("cannot start etcd; is etcd-server installed?")?);
         }
@@ -110,8 +110,8 @@ impl Etcd {
         self.running.iter().map(|child| i64::from(child.id())).collect()
     }
 
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    pub fn dir(&self) -> &Path {
+        &self.dir
     }
 }
 

@@ -16,16 +16,16 @@ pub struct Masters {
 }
 
 impl Masters {
-    pub fn start(binary: PathBuf, folder: PathBuf, port_base: u16) -> Result<Self> {
-        Ok(Self { cluster: MeasuredCluster::start(binary, folder, port_base, 0, "none")? })
+    pub fn start(binary: PathBuf, dir: PathBuf, port_base: u16) -> Result<Self> {
+        Ok(Self { cluster: MeasuredCluster::start(binary, dir, port_base, 0, "none")? })
     }
 
-    /// The folder with the certificates of the authority and the administrator.
+    /// The directory with the certificates of the CA and the administrator.
     pub fn pki(&self) -> PathBuf {
         self.cluster.local.layout().pki()
     }
 
-    pub fn folder(&self) -> &Path {
+    pub fn dir(&self) -> &Path {
         self.cluster.local.layout().root()
     }
 

@@ -11,7 +11,7 @@ use std::{path::PathBuf, process::Command};
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use trireme_localcluster::harness::TestAuthority;
+use trireme_localcluster::harness::TestCa;
 use trireme_transport::certificates::admin_paths;
 
 use self::{etcd::Etcd, masters::Masters};
@@ -33,8 +33,8 @@ pub struct CompareEtcdArgs {
     #[arg(long, value_name = "KEYS")]
     large: Option<u64>,
     /// Where to create the stores' data directories, on the disk to measure [default: the temporary directory].
-    #[arg(long, value_name = "DIR")]
-    folder: Option<PathBuf>,
+    #[arg(long = "folder", value_name = "DIR")]
+    dir: Option<PathBuf>,
     /// More arguments for `trireme bench store`, such as `--only puts --rounds 3`.
     #[arg(last = true, value_name = "ARGS")]
     rest: Vec<String>,
@@ -46,15 +46,15 @@ pub struct CompareEtcdArgs {
 /// When a store does not start, or a request fails.
 pub fn run(args: &CompareEtcdArgs) -> Result<()> {
     let binary = binary(args.binary.as_ref())?;
-    let parent = args.folder.clone().unwrap_or_else(std::env::temp_dir);
-    let folder = std::path::absolute(parent)?.join(format!("trireme-bench-store-{}", std::process::id()));
-    let masters = Masters::start(binary.clone(), folder.join("trireme"), args.port_base)?;
-    // One authority, so that one client certificate is valid for both stores.
-    let authority = TestAuthority::new(binary.clone(), masters.pki());
-    let mut etcd = Etcd::start(&authority, folder.join("etcd"), args.port_base + 500)?;
+    let parent = args.dir.clone().unwrap_or_else(std::env::temp_dir);
+    let dir = std::path::absolute(parent)?.join(format!("trireme-bench-store-{}", std::process::id()));
+    let masters = Masters::start(binary.clone(), dir.join("trireme"), args.port_base)?;
+    // One CA, so that one client certificate is valid for both stores.
+    let ca = TestCa::new(binary.clone(), masters.pki());
+    let mut etcd = Etcd::start(&ca, dir.join("etcd"), args.port_base + 500)?;
     let mut command = Command::new(&binary);
     command.args(["bench", "store", "--endpoints", &masters.urls()?.join(","), "--against", &etcd.urls().join(",")]);
-    command.args(["--against-name", etcd.version()]).args(tls_flags(&admin_paths(authority.folder())));
+    command.args(["--against-name", etcd.version()]).args(tls_flags(&admin_paths(ca.dir())));
     if let Some(keys) = args.large {
         command.args(["--fill", &keys.to_string(), "--only", "upkeep-16", "--rounds", "1", "--seconds", UPKEEP_SECONDS]);
     }
@@ -64,6 +64,6 @@ pub fn run(args: &CompareEtcdArgs) -> Result<()> {
         restart::measure(&masters, &mut etcd)?;
     }
     drop((masters, etcd));
-    std::fs::remove_dir_all(&folder)?;
+    std::fs::remove_dir_all(&dir)?;
     Ok(())
 }

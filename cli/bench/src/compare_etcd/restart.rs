@@ -18,9 +18,9 @@ fn resident_mebibytes(pids: &[i64]) -> Result<u64> {
     Ok(pids.iter().map(|pid| resident_kib(*pid)).sum::<Result<u64>>()? / 1024)
 }
 
-fn disk_bytes(folder: &Path) -> Result<u64> {
+fn disk_bytes(dir: &Path) -> Result<u64> {
     let mut bytes = 0;
-    for entry in std::fs::read_dir(folder)? {
+    for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
         let metadata = entry.metadata()?;
         bytes += if metadata.is_dir() { disk_bytes(&entry.path())? } else { metadata.len() };
@@ -35,7 +35,7 @@ fn median_seconds(times: &[Duration]) -> f64 {
 /// Measures both stores and prints a table.
 pub fn measure(masters: &Masters, etcd: &mut Etcd) -> Result<()> {
     let filled = (resident_mebibytes(&masters.pids()?)?, resident_mebibytes(&etcd.pids())?);
-    let disk = (disk_bytes(masters.folder())? >> 20, disk_bytes(etcd.folder())? >> 20);
+    let disk = (disk_bytes(masters.dir())? >> 20, disk_bytes(etcd.dir())? >> 20);
     let mut masters_times = Vec::new();
     let mut etcd_times = Vec::new();
     for _ in 0..RESTARTS {

@@ -42,7 +42,7 @@ pub fn measure(server: SocketAddr, services: u32, concurrent: u16, duration: Dur
     let mut response = [0; 512];
     while started.elapsed() < duration {
         let length = socket.recv(&mut response).context("the server does not respond")?;
-        // The codes are in the low half of the fourth byte, the number of answers in the eighth.
+        // The codes are in the low half of the fourth byte, the number of responses in the eighth.
         ensure!(length > 12 && response[3] & 0x0F == 0 && response[7] == 1, "a wrong response: {:?}", &response[..length]);
         let id = u16::from_be_bytes([response[0], response[1]]);
         let place = sent.get_mut(usize::from(id)).context("a response with an unknown ID")?;

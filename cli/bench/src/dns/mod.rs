@@ -49,10 +49,10 @@ pub fn serve_names(args: &ServeNamesArgs) -> Result<()> {
 pub fn run(args: &DnsArgs) -> Result<()> {
     ensure!(!cfg!(debug_assertions), "this build is not optimised, but dnsmasq is: run `make bench-dns`");
     ensure!(args.services > 0 && args.concurrent > 0, "without Services and queries there is nothing to measure");
-    let folder = std::env::temp_dir().join(format!("trireme-bench-dns-{}", std::process::id()));
-    std::fs::create_dir_all(&folder)?;
+    let dir = std::env::temp_dir().join(format!("trireme-bench-dns-{}", std::process::id()));
+    std::fs::create_dir_all(&dir)?;
     let servers =
-        [Server::trireme(&folder, args.port_base, args.services)?, Server::dnsmasq(&folder, args.port_base + 1, args.services)?];
+        [Server::trireme(&dir, args.port_base, args.services)?, Server::dnsmasq(&dir, args.port_base + 1, args.services)?];
     let mut best: [Option<Measured>; 2] = [None, None];
     for _ in 0..ROUNDS {
         for (server, best) in servers.iter().zip(&mut best) {
@@ -67,6 +67,6 @@ pub fn run(args: &DnsArgs) -> Result<()> {
         say!("{:<10} {:>12.0} {:>7} µs {:>7} µs", server.name, best.per_second, best.p50_micros, best.p99_micros);
     }
     drop(servers);
-    std::fs::remove_dir_all(&folder)?;
+    std::fs::remove_dir_all(&dir)?;
     Ok(())
 }

@@ -27,7 +27,7 @@ fn cluster_ip(number: u32) -> Ipv4Addr {
 }
 
 impl Server {
-    pub fn trireme(folder: &Path, port: u16, services: u32) -> Result<Server> {
+    pub fn trireme(dir: &Path, port: u16, services: u32) -> Result<Server> {
         let services: serde_json::Map<String, serde_json::Value> = (0..services)
             .map(|number| {
                 let target = serde_json::json!({ "target": { "addresses": [cluster_ip(number)] }, "ports": ["http/tcp/80"] });
@@ -35,7 +35,7 @@ impl Server {
             })
             .collect();
         let names = serde_json::json!({ "format": 1, "namespaces": ["default"], "services": services, "slices": {} });
-        let file = folder.join("names.json");
+        let file = dir.join("names.json");
         std::fs::write(&file, serde_json::to_vec(&names)?)?;
         let mut command = Command::new(std::env::current_exe()?);
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
@@ -43,12 +43,12 @@ impl Server {
         Server::start("trireme", address, &mut command)
     }
 
-    pub fn dnsmasq(folder: &Path, port: u16, services: u32) -> Result<Server> {
+    pub fn dnsmasq(dir: &Path, port: u16, services: u32) -> Result<Server> {
         let mut hosts = String::new();
         for number in 0..services {
             writeln!(hosts, "{} {}", cluster_ip(number), service_name(number))?;
         }
-        let file = folder.join("hosts");
+        let file = dir.join("hosts");
         std::fs::write(&file, hosts)?;
         let mut command = Command::new("dnsmasq");
         command.args(["--keep-in-foreground", "--conf-file=/dev/null", "--user=root", "--pid-file="]);

@@ -26,8 +26,8 @@ pub struct Measured {
     pub p99_micros: f64,
 }
 
-pub fn measure(folder: &Path, url: &str, routes: u32, connections: u32, seconds: u64) -> Result<Measured> {
-    let script = folder.join("requests.lua");
+pub fn measure(dir: &Path, url: &str, routes: u32, connections: u32, seconds: u64) -> Result<Measured> {
+    let script = dir.join("requests.lua");
     std::fs::write(&script, SCRIPT)?;
     let mut command = Command::new("wrk");
     command.args(["-t1", &format!("-c{connections}"), &format!("-d{seconds}"), "-s"]).arg(script).args([

@@ -1,5 +1,5 @@
-//! Compares the gateway's proxy with nginx and Traefik: the same routes, backend, certificate and client, in turns. Each writes its
-//! access log, and tells the backend the client's address.
+//! Compares the gateway's proxy with nginx and Traefik: the same routes, backend, certificate and client, in turns. Each writes
+//! its access log, and tells the backend the client's address.
 
 mod load;
 mod proxies;
@@ -45,9 +45,9 @@ pub fn run(args: &GatewayArgs) -> Result<()> {
     if cfg!(debug_assertions) && args.binary.is_none() {
         remark!("This build is hardly optimised, but the others are: run `make bench-gateway`.");
     }
-    let folder = std::env::temp_dir().join(format!("trireme-bench-gateway-{}", std::process::id()));
-    let measured = compare(args, &Setup::new(&folder, args.port_base)?);
-    std::fs::remove_dir_all(&folder)?;
+    let dir = std::env::temp_dir().join(format!("trireme-bench-gateway-{}", std::process::id()));
+    let measured = compare(args, &Setup::new(&dir, args.port_base)?);
+    std::fs::remove_dir_all(&dir)?;
     measured
 }
 
@@ -62,13 +62,8 @@ fn compare(args: &GatewayArgs, setup: &Setup) -> Result<()> {
             let mut best = vec![Measured::default(); proxies.len()];
             for _ in 0..ROUNDS {
                 for (proxy, best) in proxies.iter().zip(&mut best) {
-                    let measured = measure(
-                        &setup.folder,
-                        &format!("{scheme}://{}/", address(proxy)),
-                        routes,
-                        args.connections,
-                        args.seconds,
-                    )?;
+                    let measured =
+                        measure(&setup.dir, &format!("{scheme}://{}/", address(proxy)), routes, args.connections, args.seconds)?;
                     if measured.per_second > best.per_second {
                         *best = measured;
                     }

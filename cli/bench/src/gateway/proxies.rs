@@ -1,5 +1,5 @@
-//! The measured proxies and their backend. Each is one process. The gateway's proxy and nginx serve on one thread here; Traefik uses
-//! all processors.
+//! The measured proxies and their backend. Each is one process. The gateway's proxy and nginx serve on one thread here; Traefik
+//! uses all processors.
 
 use std::{
     fs,
@@ -15,12 +15,12 @@ use serde_json::{Map, Value, json};
 use trireme_gateway_rules::{
     shards,
     table::{
-        Backend, Certificate, Handling, Host, Item, Listener, ListenerTls, Port, Protocol, Rule, ServicePort, Source, Target,
-        Timeouts, Upstream, Wildcard,
+        Backend, BackendTarget, Certificate, Handling, Host, Item, Listener, ListenerTls, Port, Protocol, Rule, ServicePort,
+        Source, Timeouts, Upstream, Wildcard,
     },
 };
 use trireme_primitives::clock::{Clock, SystemClock};
-use trireme_transport::certificates::{Authority, Credentials, Lifetime, Subject};
+use trireme_transport::certificates::{CertificateAuthority, Credentials, Lifetime, Subject};
 
 use crate::stopwatch::now;
 
@@ -72,18 +72,19 @@ fn host(route: u32) -> String {
 }
 
 pub struct Setup {
-    pub folder: PathBuf,
+    pub dir: PathBuf,
     port_base: u16,
     credentials: Credentials,
 }
 
 impl Setup {
-    pub fn new(folder: &Path, port_base: u16) -> Result<Setup> {
+    pub fn new(dir: &Path, port_base: u16) -> Result<Setup> {
         let time = SystemClock.now();
-        let credentials = Authority::open(folder, time)?.issue(&Subject::node("bench", Vec::new()), Lifetime::days(1), time)?;
-        fs::write(folder.join("tls.crt"), &credentials.certificate)?;
-        fs::write(folder.join("tls.key"), &credentials.key)?;
-        Ok(Setup { folder: folder.to_owned(), port_base, credentials })
+        let credentials =
+            CertificateAuthority::open(dir, time)?.issue(&Subject::node("bench", Vec::new()), Lifetime::days(1), time)?;
+        fs::write(dir.join("tls.crt"), &credentials.certificate)?;
+        fs::write(dir.join("tls.key"), &credentials.key)?;
+        Ok(Setup { dir: dir.to_owned(), port_base, credentials })
     }
 
     fn address(&self, offset: u16) -> SocketAddr {
@@ -91,19 +92,19 @@ impl Setup {
     }
 
     fn start(&self, name: &'static str, offset: u16, command: &mut Command) -> Result<Proxy> {
-        let process = command.current_dir(&self.folder).stdin(Stdio::piped()).stdout(Stdio::null()).spawn();
+        let process = command.current_dir(&self.dir).stdin(Stdio::piped()).stdout(Stdio::null()).spawn();
         let process = process.with_context(|| format!("cannot start {name}; `make bench-gateway` installs it"))?;
         Ok(Proxy { name, plain: self.address(offset), secure: self.address(offset + 1), process })
     }
 
     fn start_nginx(&self, name: &'static str, offset: u16, http: &str) -> Result<Proxy> {
-        let file = self.folder.join(format!("{name}.conf"));
+        let file = self.dir.join(format!("{name}.conf"));
         let start =
             format!("daemon off; master_process off; pid {name}.pid; error_log stderr; events {{ worker_connections 4096; }}");
         let temporary =
             ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|kind| format!("{kind}_temp_path tmp;")).concat();
         fs::write(&file, format!("{start} http {{ {temporary} keepalive_requests 100000000; {http} }}"))?;
-        self.start(name, offset, Command::new("nginx").arg("-p").arg(&self.folder).arg("-c").arg(file))
+        self.start(name, offset, Command::new("nginx").arg("-p").arg(&self.dir).arg("-c").arg(file))
     }
 
     pub fn backend(&self) -> Result<Proxy> {
@@ -143,7 +144,7 @@ impl Setup {
         let backend = json!({ "loadBalancer": { "servers": [{ "url": format!("http://{}", self.address(0)) }] } });
         let stores = json!({ "default": { "defaultCertificate": { "certFile": "tls.crt", "keyFile": "tls.key" } } });
         let routing = json!({ "http": { "routers": routers, "services": { "backend": backend } }, "tls": { "stores": stores } });
-        fs::write(self.folder.join("routes.yaml"), routing.to_string())?;
+        fs::write(self.dir.join("routes.yaml"), routing.to_string())?;
         let mut command = Command::new(std::path::absolute(program)?);
         command.args([
             "--providers.file.filename=./routes.yaml",
@@ -180,7 +181,8 @@ impl Setup {
         };
         let mut items = vec![listener(4, Protocol::Http, Vec::new()), listener(5, Protocol::Https, vec![certificate])];
         for route in 0..routes {
-            let target = Target::Upstream(Upstream { service: service.clone(), prefers_zone: true, ..Upstream::default() });
+            let target =
+                BackendTarget::Upstream(Upstream { service: service.clone(), prefers_zone: true, ..Upstream::default() });
             let rule = Rule {
                 source: Source { kind: "Ingress".to_owned(), namespace: "default".to_owned(), name: format!("route-{route}") },
                 backends: vec![Backend::new(target)],
@@ -200,7 +202,7 @@ impl Setup {
         let backends: Value = json!([[service, { "near": [self.address(0)], "far": [], "lost": [] }]]);
         let update = json!({ "Update": { "settings": settings, "shards": shards::split(items), "backends": backends } });
         let mut proxy =
-            self.start("trireme", 4, Command::new(std::path::absolute(binary)?).arg("serve-gateway").arg(&self.folder))?;
+            self.start("trireme", 4, Command::new(std::path::absolute(binary)?).arg("serve-gateway").arg(&self.dir))?;
         writeln!(proxy.process.stdin.as_mut().context("the proxy has no input")?, "{update}")?;
         proxy.ready(routes)
     }

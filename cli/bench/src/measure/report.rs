@@ -29,7 +29,8 @@ pub enum Figure {
     /// Of the one server that uses the most.
     LargestResidentMebibytes,
     DiskMebibytes,
-    AnswerKibibytes,
+    #[serde(rename = "answer_kibibytes")]
+    ResponseKibibytes,
     FailedLists,
     /// The time that a server needs for authentication and authorization.
     AccessCheckP50Microseconds,
@@ -58,7 +59,7 @@ const COLUMNS: [(Figure, &str, usize); 20] = [
     (Figure::ResidentMebibytes, "RSS MIB", 0),
     (Figure::LargestResidentMebibytes, "LARGEST MIB", 0),
     (Figure::DiskMebibytes, "DISK MIB", 0),
-    (Figure::AnswerKibibytes, "KIB/OP", 0),
+    (Figure::ResponseKibibytes, "KIB/OP", 0),
     (Figure::FailedLists, "FAILED", 0),
     (Figure::AccessCheckP50Microseconds, "AUTH P50 US", 0),
     (Figure::AccessCheckP99Microseconds, "AUTH P99 US", 0),

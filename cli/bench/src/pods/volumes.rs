@@ -75,9 +75,9 @@ fn start_driver(args: &VolumesArgs, cluster: &MeasuredCluster) -> Result<Vec<Chi
     };
     let mut processes = vec![start("controller.py", &[])?];
     for (node, zone) in NODES.into_iter().zip(ZONES) {
-        let folder = layout.process(node).join("pods");
+        let dir = layout.process(node).join("pods");
         let flags = ["--node", node, "--zone", zone, "--kubelet-dir"].map(Path::new);
-        processes.push(start("node.py", &[&flags[..], &[&folder]].concat())?);
+        processes.push(start("node.py", &[&flags[..], &[&dir]].concat())?);
     }
     Ok(processes)
 }

@@ -9,17 +9,17 @@ use trireme_containers::image::build::{ImageBuilder, LayerBuilder};
 use trireme_output::say;
 
 const LAYER_PERCENTS: [usize; 5] = [15, 5, 50, 25, 5];
-/// The sizes of a folder's files, each with its count. 500 MB are about 15,000 files.
-const FOLDER_CONTENT: [(usize, usize); 3] = [(4_000, 130), (50_000, 19), (3_500_000, 1)];
+/// The sizes of a directory's files, each with its count. 500 MB are about 15,000 files.
+const DIR_CONTENT: [(usize, usize); 3] = [(4_000, 130), (50_000, 19), (3_500_000, 1)];
 
 /// Builds the image, pushes it and returns its reference.
-pub fn publish(folder: &Path, registry: &str, megabytes: usize) -> Result<String> {
+pub fn publish(dir: &Path, registry: &str, megabytes: usize) -> Result<String> {
     let mut random = SmallRng::seed_from_u64(1);
     let mut image = ImageBuilder::default();
     for (number, percent) in LAYER_PERCENTS.into_iter().enumerate() {
         image = image.layer(layer(&format!("layer-{number}"), megabytes * 10_000 * percent, &mut random)?);
     }
-    let layout = folder.join("layout");
+    let layout = dir.join("layout");
     image.write_layout(&layout, "app")?;
     let compressed_bytes = push(&layout, &format!("http://{registry}/v2/app"))?;
     say!("An image of {megabytes} MB in {} layers, {} MB with gzip.", LAYER_PERCENTS.len(), compressed_bytes / 1_000_000);
@@ -27,16 +27,16 @@ pub fn publish(folder: &Path, registry: &str, megabytes: usize) -> Result<String
 }
 
 fn layer(name: &str, mut missing_bytes: usize, random: &mut SmallRng) -> Result<Vec<u8>> {
-    let mut layer = LayerBuilder::default().folder(name, 0o755)?;
-    let mut folders = 0;
+    let mut layer = LayerBuilder::default().dir(name, 0o755)?;
+    let mut dirs = 0;
     while missing_bytes > 0 {
-        folders += 1;
-        layer = layer.folder(&format!("{name}/{folders}"), 0o755)?;
-        let sizes = FOLDER_CONTENT.into_iter().flat_map(|(bytes, count)| std::iter::repeat_n(bytes, count));
+        dirs += 1;
+        layer = layer.dir(&format!("{name}/{dirs}"), 0o755)?;
+        let sizes = DIR_CONTENT.into_iter().flat_map(|(bytes, count)| std::iter::repeat_n(bytes, count));
         for (number, bytes) in sizes.enumerate() {
             let bytes = bytes.min(missing_bytes);
             missing_bytes -= bytes;
-            layer = layer.file(&format!("{name}/{folders}/{number}"), &content(bytes, random), 0o644)?;
+            layer = layer.file(&format!("{name}/{dirs}/{number}"), &content(bytes, random), 0o644)?;
         }
     }
     Ok(layer.finish()?)
@@ -75,7 +75,7 @@ fn push(layout: &Path, repository: &str) -> Result<u64> {
     Ok(bytes)
 }
 
-/// Returns the answer's `Location`.
+/// Returns the response's `Location`.
 fn curl(arguments: &[&str]) -> Result<String> {
     let options = ["--silent", "--show-error", "--fail", "--noproxy", "*", "--write-out", "%header{location}"];
     let output = Command::new("curl").args(options).args(arguments).output().context("cannot run curl")?;

@@ -1,4 +1,5 @@
-//! Measures how long the pull of a large image takes, with the embedded runtime's store and with containerd, from the same registry.
+//! Measures how long the pull of a large image takes, with the embedded runtime's store and with containerd, from the same
+//! registry.
 
 mod image;
 mod servers;
@@ -48,17 +49,17 @@ pub struct PullOnceArgs {
 /// # Errors
 /// When docker-registry or containerd is missing, or a pull fails. Needs root.
 pub fn run(args: &PullArgs) -> Result<()> {
-    let folder = std::env::temp_dir().join(format!("trireme-bench-pull-{}", std::process::id()));
-    std::fs::create_dir(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
-    let measured = tokio::runtime::Runtime::new()?.block_on(measure(args, &folder));
-    remove_tree(&folder).with_context(|| format!("cannot delete {}", folder.display()))?;
+    let dir = std::env::temp_dir().join(format!("trireme-bench-pull-{}", std::process::id()));
+    std::fs::create_dir(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    let measured = tokio::runtime::Runtime::new()?.block_on(measure(args, &dir));
+    remove_tree(&dir).with_context(|| format!("cannot delete {}", dir.display()))?;
     measured
 }
 
-async fn measure(args: &PullArgs, folder: &Path) -> Result<()> {
+async fn measure(args: &PullArgs, dir: &Path) -> Result<()> {
     let registry = format!("127.0.0.1:{}", args.port);
-    let _registry = start_registry(folder, &registry).await?;
-    let reference = image::publish(folder, &registry, args.megabytes.into())?;
+    let _registry = start_registry(dir, &registry).await?;
+    let reference = image::publish(dir, &registry, args.megabytes.into())?;
     let mut ours = Vec::new();
     let mut theirs = Vec::new();
     let mut theirs_flushed = Vec::new();
@@ -66,11 +67,11 @@ async fn measure(args: &PullArgs, folder: &Path) -> Result<()> {
     for _ in 0..args.rounds {
         nix::unistd::sync();
         let started = now();
-        peak_kib = peak_kib.max(pull_in_new_process(&folder.join("store"), &reference)?);
+        peak_kib = peak_kib.max(pull_in_new_process(&dir.join("store"), &reference)?);
         ours.push(started.elapsed());
-        remove_tree(&folder.join("store"))?;
+        remove_tree(&dir.join("store"))?;
 
-        let (mut process, containerd) = start_containerd(&folder.join("containerd")).await?;
+        let (mut process, containerd) = start_containerd(&dir.join("containerd")).await?;
         nix::unistd::sync();
         let started = now();
         containerd.pull_image(&reference, &[]).await.context("containerd cannot pull")?;
@@ -78,7 +79,7 @@ async fn measure(args: &PullArgs, folder: &Path) -> Result<()> {
         nix::unistd::sync();
         theirs_flushed.push(started.elapsed());
         process.kill().await?;
-        remove_tree(&folder.join("containerd"))?;
+        remove_tree(&dir.join("containerd"))?;
     }
     let seconds = |times: &[Duration]| median(times).unwrap_or_default().as_secs_f64();
     say!("Trireme, flushed to disk: {:.2} s, at most {} MiB of memory", seconds(&ours), peak_kib.div_ceil(1024));

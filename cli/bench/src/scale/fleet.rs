@@ -19,7 +19,7 @@ use trireme_nodeagent::{FleetConfig, run_hollow_fleet};
 use trireme_placement::zones::ProbeReport;
 use trireme_primitives::clock::{Clock, SystemClock};
 use trireme_transport::{
-    certificates::{Authority, Lifetime, Subject},
+    certificates::{CertificateAuthority, Lifetime, Subject},
     tls::LiveCertificate,
 };
 
@@ -50,7 +50,7 @@ pub struct FleetArgs {
 /// Runs until the standard input is closed, so that no fleet outlives its benchmark. Each line of it is a report of probes,
 /// which every node writes.
 pub async fn run(args: FleetArgs) -> Result<()> {
-    let authority = Authority::load(&args.authority_dir)?;
+    let ca = CertificateAuthority::load(&args.authority_dir)?;
     let threads = Handle::current().metrics().num_workers();
     let pod_threads = Builder::new_multi_thread().enable_all().thread_name("hollow-pods").worker_threads(threads).build()?;
     let fleet = FleetConfig {
@@ -64,8 +64,8 @@ pub async fn run(args: FleetArgs) -> Result<()> {
     let watches = RefCell::new(JoinSet::new());
     let refused = Arc::new(Notify::new());
     let connect = |name: &str| {
-        let credentials = authority.issue(&Subject::node(name, Vec::new()), Lifetime::days(365), SystemClock.now())?;
-        let tls = LiveCertificate::new(authority.certificate(), &credentials)?.client()?;
+        let credentials = ca.issue(&Subject::node(name, Vec::new()), Lifetime::days(365), SystemClock.now())?;
+        let tls = LiveCertificate::new(ca.certificate(), &credentials)?.client()?;
         let client = client::connect_node(client::Masters::new(args.masters.clone()), tls, fleet.heartbeat)?;
         clients.borrow_mut().push((name.to_owned(), client.clone()));
         watches.borrow_mut().spawn(read_feed(FeedReader::new(client.clone(), Retry::new(name, 0)), refused.clone()));
@@ -81,8 +81,8 @@ pub async fn run(args: FleetArgs) -> Result<()> {
     ended
 }
 
-/// A hollow node reads the whole node feed, but decodes nothing. A real one does that on its own processor, and thousands of copies of
-/// all Nodes would not fit one machine.
+/// A hollow node reads the whole node feed, but decodes nothing. A real one does that on its own processor, and thousands of
+/// copies of all Nodes would not fit one machine.
 async fn read_feed(mut reader: FeedReader, refused: Arc<Notify>) {
     while reader.next().await.is_ok() {}
     refused.notify_one();

@@ -32,12 +32,12 @@ pub async fn run(args: ScaleArgs) -> Result<()> {
         return Ok(());
     }
     limits::check(&args)?;
-    let folder = testbed::unused_folder(&args)?;
+    let dir = testbed::unused_dir(&args)?;
     let mut results = Results::new(&args);
     // A path that cannot be written is better found now.
     write(&results, &args.report)?;
     let measured = until_signal(async {
-        let testbed = Testbed::start(&args, folder, &[])?;
+        let testbed = Testbed::start(&args, dir, &[])?;
         let ended = Run::new(&args, &testbed)?.all_phases(&mut results).await;
         ended.inspect_err(|_| testbed.save_logs_beside(&args.report))
     })

@@ -17,7 +17,7 @@ use super::{
     observer::{Observed, follow_cluster},
     probe::Probe,
     results::{Phase, PhaseKind, Results, Sample},
-    sampler::{Sampler, folder_bytes},
+    sampler::{Sampler, dir_bytes},
     testbed::Testbed,
     workload,
 };
@@ -102,7 +102,7 @@ impl<'a> Run<'a> {
         // A master that has restarted counts from zero.
         measured.full_lists = lists.map(|(now, before)| now.checked_sub(before).unwrap_or(now)).sum();
         let layout = self.testbed.cluster.local.layout();
-        let store_bytes = layout.process_names().iter().map(|name| folder_bytes(&layout.process(name))).max().unwrap_or(0);
+        let store_bytes = layout.process_names().iter().map(|name| dir_bytes(&layout.process(name))).max().unwrap_or(0);
         let mut results = results.borrow_mut();
         let phase = Phase::new(kind, start..self.started.elapsed().as_secs_f64(), &measured, &results.samples, store_bytes);
         results.phases.push(phase);

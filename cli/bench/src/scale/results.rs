@@ -96,7 +96,7 @@ pub struct Phase {
     longest_binding_pause_seconds: f64,
     /// The mean of the cores and the peak of the memory.
     processes: BTreeMap<String, Usage>,
-    /// Of the master with the largest folder.
+    /// Of the master with the largest directory.
     store_mebibytes: f64,
 }
 

@@ -24,10 +24,10 @@ impl Sampler {
     }
 }
 
-/// The size of the files below a folder. Those that vanish meanwhile do not count.
-pub fn folder_bytes(folder: &Path) -> u64 {
-    let entries = folder.read_dir().into_iter().flatten().flatten();
-    let sizes = entries
-        .filter_map(|entry| entry.metadata().ok().map(|it| if it.is_dir() { folder_bytes(&entry.path()) } else { it.len() }));
+/// The size of the files below a directory. Those that vanish meanwhile do not count.
+pub fn dir_bytes(dir: &Path) -> u64 {
+    let entries = dir.read_dir().into_iter().flatten().flatten();
+    let sizes =
+        entries.filter_map(|entry| entry.metadata().ok().map(|it| if it.is_dir() { dir_bytes(&entry.path()) } else { it.len() }));
     sizes.sum()
 }

@@ -27,19 +27,19 @@ use trireme_transport::{certificates::admin_paths, tls};
 use super::args::ScaleArgs;
 use crate::measured_cluster::MeasuredCluster;
 
-/// The folder for the cluster.
+/// The directory for the cluster.
 ///
 /// # Errors
 /// When it has anything in it.
-pub fn unused_folder(args: &ScaleArgs) -> Result<PathBuf> {
+pub fn unused_dir(args: &ScaleArgs) -> Result<PathBuf> {
     let temporary = std::env::temp_dir().join(format!("trireme-scale-{}", std::process::id()));
-    let folder = std::path::absolute(args.cluster_dir.as_ref().unwrap_or(&temporary))?;
-    let is_unused = !folder.exists() || folder.read_dir().is_ok_and(|mut entries| entries.next().is_none());
-    ensure!(is_unused, "{} is not an empty directory, and the benchmark would delete it; specify a new one", folder.display());
-    Ok(folder)
+    let dir = std::path::absolute(args.cluster_dir.as_ref().unwrap_or(&temporary))?;
+    let is_unused = !dir.exists() || dir.read_dir().is_ok_and(|mut entries| entries.next().is_none());
+    ensure!(is_unused, "{} is not an empty directory, and the benchmark would delete it; specify a new one", dir.display());
+    Ok(dir)
 }
 
-/// Dropping it ends the processes and deletes the cluster's folder.
+/// Dropping it ends the processes and deletes the cluster's directory.
 pub struct Testbed {
     pub zones: Vec<String>,
     /// The API address of each zone's master.
@@ -52,14 +52,14 @@ pub struct Testbed {
 
 impl Testbed {
     /// Starts the masters. `variables` are settings that they inherit from `trireme up`.
-    pub fn start(args: &ScaleArgs, folder: PathBuf, variables: &[(&str, &str)]) -> Result<Self> {
+    pub fn start(args: &ScaleArgs, dir: PathBuf, variables: &[(&str, &str)]) -> Result<Self> {
         let zones = args.zone_names();
         let names = zones.join(",");
         let port = args.port_base;
         let grace = args.node_grace_seconds;
         let flags = format!("--masters={} --zones={names} --port-base={port} --node-grace-seconds={grace}", args.zones);
         let flags: Vec<&str> = flags.split(' ').chain(["--nodes=0", "--runtime=hollow", "--netns=none"]).collect();
-        let cluster = MeasuredCluster::start_with_variables(own_path()?, folder, &flags, variables)?;
+        let cluster = MeasuredCluster::start_with_variables(own_path()?, dir, &flags, variables)?;
         let masters = cluster.wait_until_healthy()?;
         let addresses = masters.iter().map(|master| master.api.to_string()).collect();
         Ok(Self { zones, addresses, masters: masters.into(), fleets: RefCell::default(), cluster })
@@ -89,21 +89,21 @@ impl Testbed {
 
     /// Keeps the logs after a failure. `report` is the path of the report without its extension.
     pub fn save_logs_beside(&self, report: &Path) {
-        let folder = format!("{}-logs", report.display());
-        match self.save_logs(Path::new(&folder)) {
-            Ok(()) => remark!("The logs of the cluster are in {folder}."),
-            Err(error) => remark!("failed to copy the logs of the cluster to {folder}: {error:#}"),
+        let dir = format!("{}-logs", report.display());
+        match self.save_logs(Path::new(&dir)) {
+            Ok(()) => remark!("The logs of the cluster are in {dir}."),
+            Err(error) => remark!("failed to copy the logs of the cluster to {dir}: {error:#}"),
         }
     }
 
-    /// Copies the log of each master and fleet into a folder.
-    fn save_logs(&self, folder: &Path) -> Result<()> {
+    /// Copies the log of each master and fleet into a directory.
+    fn save_logs(&self, dir: &Path) -> Result<()> {
         let layout = self.cluster.local.layout();
         let masters = layout.process_names().into_iter().map(|name| (layout.process_log(&name), name));
         let fleets = self.zones.iter().map(|zone| (self.fleet_log(zone), format!("nodes-of-{zone}")));
-        std::fs::create_dir_all(folder)?;
+        std::fs::create_dir_all(dir)?;
         for (log, name) in masters.chain(fleets).filter(|(log, _)| log.exists()) {
-            std::fs::copy(log, folder.join(format!("{name}.log")))?;
+            std::fs::copy(log, dir.join(format!("{name}.log")))?;
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ use trireme_controlloop::{ObjectKey, Update};
 use trireme_scheduler::{
     SchedulerConfig,
     action::{Action, ObjectUpdate},
-    devices::writes::{ClaimWrite, Outcome, Step},
+    devices::writes::{ClaimRequest, ClaimWrite, Outcome},
     pod::PodInfo,
     scheduler_core::SchedulerCore,
 };
@@ -36,8 +36,8 @@ pub struct Simulation {
 }
 
 impl Simulation {
-    /// The time includes parsing each pod when it is created and again when it is bound, and each state of its claim. Latencies are
-    /// those from one binding to the next.
+    /// The time includes parsing each pod when it is created and again when it is bound, and each state of its claim. Latencies
+    /// are those from one binding to the next.
     pub fn measure(workload: &Workload, nodes: u32, max_pods: u32, seed: u64) -> Result<Measurement> {
         let mut simulation = Self::new(nodes, workload.devices, seed)?;
         for number in 0..workload.existing.count(nodes) {
@@ -113,7 +113,7 @@ impl Simulation {
         if claim.metadata.uid.is_none() {
             claim = self.store_claim(claim);
         }
-        while let Step::Update(next) | Step::UpdateStatus(next) =
+        while let ClaimRequest::Update(next) | ClaimRequest::UpdateStatus(next) =
             write.next_step(&claim, pod, Timestamp::UNIX_EPOCH).map_err(anyhow::Error::msg)?
         {
             claim = self.store_claim(next);

@@ -5,9 +5,9 @@ use bytes::Bytes;
 /// All keys of the benchmark start with this.
 pub const PREFIX: &str = "trireme-bench/";
 
-/// A numbered key in a folder below [`PREFIX`].
-pub fn key(folder: &str, number: u64) -> Bytes {
-    Bytes::from(format!("{PREFIX}{folder}/{number:012}"))
+/// A numbered key in a directory below [`PREFIX`].
+pub fn key(dir: &str, number: u64) -> Bytes {
+    Bytes::from(format!("{PREFIX}{dir}/{number:012}"))
 }
 
 /// The end of the range of all keys that start with `prefix`, which ends with a slash.

@@ -20,7 +20,7 @@ use trireme_transport::{certificates::TlsPaths, tls};
 
 use self::{
     scenario::{SCENARIOS, Scenario},
-    target::Target,
+    target::TargetStore,
     watchers::Clock,
 };
 use crate::{
@@ -84,9 +84,9 @@ pub async fn run(args: StoreArgs) -> Result<()> {
     let selected = measure::select(SCENARIOS.into(), &args.only, |scenario| scenario.name)?;
     let paths = TlsPaths { ca: args.cacert.clone(), certificate: args.cert.clone(), key: args.key.clone() };
     let connections = usize::try_from(args.connections)?;
-    let mut targets = vec![Target::open(&args.name, &args.endpoints, tls::client(&paths)?, connections).await?];
+    let mut targets = vec![TargetStore::open(&args.name, &args.endpoints, tls::client(&paths)?, connections).await?];
     if !args.against.is_empty() {
-        targets.push(Target::open(&args.against_name, &args.against, tls::client(&paths)?, connections).await?);
+        targets.push(TargetStore::open(&args.against_name, &args.against, tls::client(&paths)?, connections).await?);
     }
     let settings = LoadSettings {
         value: incompressible(usize::try_from(args.value_bytes)?),
@@ -138,7 +138,7 @@ fn incompressible(length: usize) -> Bytes {
 }
 
 /// Runs a load once, and measures what it cost.
-async fn run_once(scenario: &Scenario, target: &Target, settings: &LoadSettings, clock: &Arc<Clock>) -> Result<Figures> {
+async fn run_once(scenario: &Scenario, target: &TargetStore, settings: &LoadSettings, clock: &Arc<Clock>) -> Result<Figures> {
     let before = target.usage().await?;
     let own_before = cpu_seconds(Pid::this())?;
     let measurement = scenario.run(target, settings, clock).await?;

@@ -16,7 +16,7 @@ use trireme_etcd::proto::etcdserverpb::{
 
 use super::{
     keys::{PREFIX, key, prefix_end},
-    target::{Recipients, Target},
+    target::{Recipients, TargetStore},
     upkeep,
     watchers::{self, Clock},
 };
@@ -103,7 +103,7 @@ impl Scenario {
     }
 
     /// Runs the load once.
-    pub async fn run(&self, target: &Target, settings: &LoadSettings, clock: &Arc<Clock>) -> Result<Measurement> {
+    pub async fn run(&self, target: &TargetStore, settings: &LoadSettings, clock: &Arc<Clock>) -> Result<Measurement> {
         let warm_up = settings.warm_up;
         let duration = settings.duration;
         let numbers = 0..self.clients;
@@ -158,7 +158,7 @@ impl Scenario {
         }
     }
 
-    async fn puts(&self, target: &Target, settings: &LoadSettings) -> Result<Measurement> {
+    async fn puts(&self, target: &TargetStore, settings: &LoadSettings) -> Result<Measurement> {
         let numbers = 0..self.clients;
         let clients = numbers.map(|number| (target.key_value(Recipients::All, number), settings.value.clone())).collect();
         load::run(clients, settings.warm_up, settings.duration, |number, sequence, (mut client, value)| async move {
@@ -187,7 +187,7 @@ fn create(key: Bytes, value: Bytes) -> TxnRequest {
 }
 
 /// Writes the keys that the loads read.
-pub async fn fill(target: &Target, keys: u64, value: &Bytes) -> Result<()> {
+pub async fn fill(target: &TargetStore, keys: u64, value: &Bytes) -> Result<()> {
     let batch = (FILL_BATCH_BYTES / (value.len() as u64 + 64)).clamp(1, FILL_BATCH_KEYS);
     let next = &AtomicU64::new(0);
     let fillers = (0..FILL_CLIENTS).map(|number| async move {
@@ -213,7 +213,7 @@ pub async fn fill(target: &Target, keys: u64, value: &Bytes) -> Result<()> {
 }
 
 /// Deletes all keys of the benchmark.
-pub async fn clear(target: &Target) -> Result<()> {
+pub async fn clear(target: &TargetStore) -> Result<()> {
     let request = DeleteRangeRequest { key: PREFIX.into(), range_end: prefix_end(PREFIX), prev_kv: false };
     target.key_value(Recipients::All, 0).delete_range(request).await?;
     Ok(())

@@ -24,7 +24,7 @@ struct Member {
 }
 
 /// A store under load.
-pub struct Target {
+pub struct TargetStore {
     pub name: String,
     tls: Arc<ClientConfig>,
     members: Vec<Member>,
@@ -37,7 +37,7 @@ pub enum Recipients {
     Followers,
 }
 
-impl Target {
+impl TargetStore {
     /// Opens `connections` to each of `endpoints`.
     pub async fn open(name: &str, endpoints: &[Uri], tls: ClientConfig, connections: usize) -> Result<Self> {
         let tls = Arc::new(tls);

@@ -7,7 +7,7 @@ use tonic::Code;
 use trireme_etcd::proto::etcdserverpb::{CompactionRequest, SnapshotRequest, StatusRequest};
 use trireme_output::remark;
 
-use super::target::{Recipients, Target};
+use super::target::{Recipients, TargetStore};
 use crate::measure::load::Measurement;
 
 /// How much upkeep was done while the load ran.
@@ -21,7 +21,7 @@ struct Progress {
 ///
 /// # Errors
 /// When a compaction or snapshot fails, or the load ended before there was one of each.
-pub async fn run_with_upkeep(target: &Target, load: impl Future<Output = Result<Measurement>>) -> Result<Measurement> {
+pub async fn run_with_upkeep(target: &TargetStore, load: impl Future<Output = Result<Measurement>>) -> Result<Measurement> {
     // The first compaction can take longer than the load, because it deletes the history of all loads before.
     compact_once(target).await.context("compaction")?;
     let done = Progress::default();
@@ -38,7 +38,7 @@ pub async fn run_with_upkeep(target: &Target, load: impl Future<Output = Result<
 }
 
 /// Compacts to the newest revision repeatedly, until that fails.
-async fn compact(target: &Target, done: &AtomicU64) -> Error {
+async fn compact(target: &TargetStore, done: &AtomicU64) -> Error {
     loop {
         match compact_once(target).await {
             Ok(()) => done.fetch_add(1, Ordering::Relaxed),
@@ -47,7 +47,7 @@ async fn compact(target: &Target, done: &AtomicU64) -> Error {
     }
 }
 
-async fn compact_once(target: &Target) -> Result<()> {
+async fn compact_once(target: &TargetStore) -> Result<()> {
     let status = target.maintenance(0).status(StatusRequest {}).await?.into_inner();
     let revision = status.header.context("the status has no header")?.revision;
     let request = CompactionRequest { revision, physical: true };
@@ -59,7 +59,7 @@ async fn compact_once(target: &Target) -> Result<()> {
 }
 
 /// Takes snapshots from all members in turn, until that fails.
-async fn snapshot(target: &Target, bytes: &AtomicU64) -> Error {
+async fn snapshot(target: &TargetStore, bytes: &AtomicU64) -> Error {
     let mut member = 0;
     loop {
         if let Err(error) = snapshot_once(target, member, bytes).await {
@@ -69,10 +69,10 @@ async fn snapshot(target: &Target, bytes: &AtomicU64) -> Error {
     }
 }
 
-async fn snapshot_once(target: &Target, member: usize, bytes: &AtomicU64) -> Result<()> {
-    let mut pieces = target.maintenance(member).snapshot(SnapshotRequest {}).await?.into_inner();
-    while let Some(piece) = pieces.message().await? {
-        bytes.fetch_add(piece.blob.len() as u64, Ordering::Relaxed);
+async fn snapshot_once(target: &TargetStore, member: usize, bytes: &AtomicU64) -> Result<()> {
+    let mut chunks = target.maintenance(member).snapshot(SnapshotRequest {}).await?.into_inner();
+    while let Some(chunk) = chunks.message().await? {
+        bytes.fetch_add(chunk.blob.len() as u64, Ordering::Relaxed);
     }
     Ok(())
 }

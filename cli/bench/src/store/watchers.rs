@@ -14,7 +14,7 @@ use trireme_etcd::proto::etcdserverpb::{
 
 use super::{
     keys::{PREFIX, prefix_end},
-    target::{Recipients, Target},
+    target::{Recipients, TargetStore},
 };
 use crate::measure::load::{self, LoadSettings, Measurement};
 
@@ -42,25 +42,25 @@ impl Clock {
 
 /// One stream, and the number of its watchers.
 struct WatchStream {
-    answers: Streaming<WatchResponse>,
+    responses: Streaming<WatchResponse>,
     watchers: usize,
     /// The stream ends when this is dropped.
     _requests: mpsc::UnboundedSender<WatchRequest>,
 }
 
-async fn watch(target: &Target, stream: usize, watchers: usize, folder: &str) -> Result<WatchStream> {
+async fn watch(target: &TargetStore, stream: usize, watchers: usize, dir: &str) -> Result<WatchStream> {
     let (requests, queue) = mpsc::unbounded_channel();
     for _ in 0..watchers {
         let create =
-            WatchCreateRequest { key: folder.to_owned().into(), range_end: prefix_end(folder), ..WatchCreateRequest::default() };
+            WatchCreateRequest { key: dir.to_owned().into(), range_end: prefix_end(dir), ..WatchCreateRequest::default() };
         requests.send(WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) })?;
     }
-    let mut answers = target.watch(stream).watch(UnboundedReceiverStream::new(queue)).await?.into_inner();
+    let mut responses = target.watch(stream).watch(UnboundedReceiverStream::new(queue)).await?.into_inner();
     for _ in 0..watchers {
-        let created = answers.message().await?.context("the watch stream ended")?;
+        let created = responses.message().await?.context("the watch stream ended")?;
         ensure!(created.created && !created.canceled, "a watch was not created: {}", created.cancel_reason);
     }
-    Ok(WatchStream { answers, watchers, _requests: requests })
+    Ok(WatchStream { responses, watchers, _requests: requests })
 }
 
 /// Reads a stream until each of its watchers has got `puts` events.
@@ -70,10 +70,10 @@ async fn read_events(mut stream: WatchStream, puts: u64, begin: u64, clock: Arc<
     let mut latencies = load::latencies();
     let mut missing = puts * stream.watchers as u64;
     while missing > 0 {
-        let answer = stream.answers.message().await?.context("a watch stream ended")?;
-        ensure!(!answer.canceled, "a watch was cancelled: {}", answer.cancel_reason);
+        let response = stream.responses.message().await?.context("a watch stream ended")?;
+        ensure!(!response.canceled, "a watch was cancelled: {}", response.cancel_reason);
         let now = clock.stamp(Instant::now());
-        for event in &answer.events {
+        for event in &response.events {
             let value = event.kv.as_ref().and_then(|found| found.value.first_chunk::<8>());
             let due = u64::from_be_bytes(*value.context("an event has no value")?);
             if due >= begin {
@@ -86,7 +86,7 @@ async fn read_events(mut stream: WatchStream, puts: u64, begin: u64, clock: Arc<
 }
 
 /// Sends `count` puts at a constant rate. Sends each when it is due, even if earlier ones are not answered yet.
-async fn put(target: &Target, folder: &str, rate: u64, count: u64, clock: &Clock) -> Result<()> {
+async fn put(target: &TargetStore, dir: &str, rate: u64, count: u64, clock: &Clock) -> Result<()> {
     let start = Instant::now();
     let mut running: JoinSet<Result<(), Status>> = JoinSet::new();
     for number in 0..count {
@@ -94,7 +94,7 @@ async fn put(target: &Target, folder: &str, rate: u64, count: u64, clock: &Clock
         tokio::time::sleep_until(due).await;
         let mut value = vec![0; VALUE_BYTES];
         value[..8].copy_from_slice(&clock.stamp(due).to_be_bytes());
-        let key = Bytes::from(format!("{folder}{:06}", number % 10_000));
+        let key = Bytes::from(format!("{dir}{:06}", number % 10_000));
         let mut client = target.key_value(Recipients::All, usize::try_from(number)?);
         running
             .spawn(async move { client.put(PutRequest { key, value: value.into(), ..PutRequest::default() }).await.map(|_| ()) });
@@ -113,22 +113,22 @@ async fn put(target: &Target, folder: &str, rate: u64, count: u64, clock: &Clock
 /// # Errors
 /// When an event is missing.
 pub async fn run(
-    target: &Target,
+    target: &TargetStore,
     watchers: usize,
     rate: u64,
     settings: &LoadSettings,
     clock: &Arc<Clock>,
 ) -> Result<Measurement> {
-    let folder = format!("{PREFIX}watch/");
+    let dir = format!("{PREFIX}watch/");
     let count = u64::try_from((settings.warm_up + settings.duration).as_millis())? * rate / 1000;
     let begin = clock.stamp(Instant::now() + settings.warm_up);
     let mut reading = JoinSet::new();
     for (number, first) in (0..watchers).step_by(WATCHERS_PER_STREAM).enumerate() {
-        let stream = watch(target, number, WATCHERS_PER_STREAM.min(watchers - first), &folder).await?;
+        let stream = watch(target, number, WATCHERS_PER_STREAM.min(watchers - first), &dir).await?;
         reading.spawn(read_events(stream, count, begin, clock.clone()));
     }
     let started = Instant::now();
-    put(target, &folder, rate, count, clock).await?;
+    put(target, &dir, rate, count, clock).await?;
     let mut all = load::latencies();
     let gather = async {
         while let Some(ended) = reading.join_next().await {

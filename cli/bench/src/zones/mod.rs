@@ -1,4 +1,5 @@
-//! Measures what the clients of the README's application see when a zone or a machine is lost, and how soon its pods leave and return.
+//! Measures what the clients of the README's application see when a zone or a machine is lost, and how soon its pods leave and
+//! return.
 
 mod harmless;
 
@@ -79,14 +80,14 @@ struct Testbed {
 /// # Errors
 /// When the cluster does not start, or the application does not recover. Needs root.
 pub fn run(args: &ZonesArgs) -> Result<()> {
-    let folder = std::env::temp_dir().join(format!("trireme-bench-{}", std::process::id()));
-    let archive = folder.join("busybox.tar");
+    let dir = std::env::temp_dir().join(format!("trireme-bench-{}", std::process::id()));
+    let archive = dir.join("busybox.tar");
     let port = args.port_base.to_string();
     let mut flags = vec!["--nodes", "9", "--runtime", "embedded", "--netns", "masters", "--port-base", &port];
     if args.as_kubernetes {
         flags.extend(["--disable", FAILOVER_PART]);
     }
-    let cluster = MeasuredCluster::start_with(binary(args.binary.as_ref())?, folder, &flags)?;
+    let cluster = MeasuredCluster::start_with(binary(args.binary.as_ref())?, dir, &flags)?;
     if let Some(minutes) = args.harmless_minutes {
         return harmless::run(&cluster.local, Duration::from_secs(60) * minutes.into());
     }

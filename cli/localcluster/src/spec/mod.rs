@@ -1,4 +1,4 @@
-//! What a local cluster consists of. `trireme up` decides it once and saves it in the cluster's folder for later starts.
+//! What a local cluster consists of. `trireme up` decides it once and saves it in the cluster's directory for later starts.
 
 mod addresses;
 mod planning;
@@ -121,7 +121,7 @@ const SHORT_ID_CHARS: usize = 8;
 const ETCD_PORT_OFFSET: u16 = 300;
 
 impl ClusterSpec {
-    /// Reads the cluster in a folder. `None` when there is none.
+    /// Reads the cluster in a directory. `None` when there is none.
     pub fn load(layout: &Layout) -> Result<Option<Self>> {
         let path = layout.spec();
         let text = match trireme_text::read_file(&path) {
@@ -165,7 +165,7 @@ impl ClusterSpec {
         }
     }
 
-    /// Reads the cluster in a folder, which must contain one.
+    /// Reads the cluster in a directory, which must contain one.
     pub fn load_existing(layout: &Layout) -> Result<Self> {
         Self::load(layout)?
             .with_context(|| format!("{} holds no cluster; start one with `{}`", layout.root().display(), layout.command("up")))
@@ -255,8 +255,8 @@ mod tests {
 
     #[test]
     fn a_file_with_a_mistake_is_refused() {
-        let folder = tempfile::tempdir().unwrap();
-        let layout = Layout::at(folder.path());
+        let dir = tempfile::tempdir().unwrap();
+        let layout = Layout::at(dir.path());
         type Mistake = fn(&mut ClusterSpec);
         let mistakes: [(Mistake, &str); 4] = [
             (|spec| spec.masters.clear(), "no master"),
@@ -283,8 +283,8 @@ mod tests {
 
     #[test]
     fn a_cluster_is_read_back_as_written_and_a_newer_one_is_refused() {
-        let folder = tempfile::tempdir().unwrap();
-        let layout = Layout::at(folder.path());
+        let dir = tempfile::tempdir().unwrap();
+        let layout = Layout::at(dir.path());
         assert_eq!(ClusterSpec::load(&layout).unwrap(), None);
         let mut spec = ClusterSpec::new(&options(NetworkMode::Nodes), "0123456789".into(), 3);
         // Without quotes, YAML would read these ids as numbers.

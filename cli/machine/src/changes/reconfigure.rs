@@ -1,7 +1,8 @@
 //! Changes the settings, the address, the zone, the role or the data directories of this machine.
 //!
-//! Every step can be repeated, so a change that was interrupted is finished by asking for it again. If the machine was ready before
-//! and is not afterwards, it gets its earlier files back. A machine that was not ready keeps the change, which may be its repair.
+//! Every step can be repeated, so a change that was interrupted is finished by asking for it again. If the machine was ready
+//! before and is not afterwards, it gets its earlier files back. A machine that was not ready keeps the change, which may be its
+//! repair.
 
 use std::{
     fs,
@@ -93,7 +94,7 @@ async fn apply_to_files(change: &Reconfiguration) -> Result<()> {
 
 /// Exists while a service runs with older settings than its file has.
 fn restart_marker(service: Service) -> PathBuf {
-    Path::new(lock::FOLDER).join(format!("restart-{}", service.name()))
+    Path::new(lock::DIR).join(format!("restart-{}", service.name()))
 }
 
 /// A service is restarted even if the one before it is not ready, so that none keeps running with the old settings.

@@ -24,10 +24,10 @@ use uuid::Uuid;
 use super::{report, switch};
 use crate::{
     binary,
-    certificates::own_authorities,
+    certificates::own_ca_bundle,
     control::messages::{BINARY, CHANGES, Change, LOGS, LogRequest, REPORT, STATUS, Status},
     description::Description,
-    https::{Answer, Refusal, answer, only_administrators, read_request},
+    https::{HandlerResult, Refusal, only_administrators, read_request, respond},
     services::{self, Follow, log_command},
 };
 
@@ -35,7 +35,7 @@ const BINARY_LIMIT_BYTES: u64 = 4 << 30;
 
 struct Process {
     name: String,
-    authorities: Vec<String>,
+    ca_bundle: Vec<String>,
     /// Held while a binary arrives.
     receiving: Mutex<()>,
     /// Ends the logs that are followed.
@@ -50,38 +50,38 @@ type Shared = State<Arc<Process>>;
 /// When `init` or `join` has not set up this machine.
 pub fn routes(shutdown: CancellationToken) -> Result<Router> {
     let name = Description::load_existing().context("--managed")?.machine.name;
-    let authorities = Certificate::parse_all(&own_authorities()?)?.into_iter().map(|authority| authority.key_digest).collect();
+    let ca_bundle = Certificate::parse_all(&own_ca_bundle()?)?.into_iter().map(|ca| ca.key_digest).collect();
     let routes = Router::new()
         .route(STATUS, get(status))
         .route(BINARY, get(send_binary))
         .route(&format!("{BINARY}/{{digest}}"), put(receive_binary))
         .route(&format!("{CHANGES}/{{id}}"), get(outcome).post(start_change))
         .route(LOGS, post(logs))
-        .route(REPORT, get(async || answer(&report::collect().await?)))
+        .route(REPORT, get(async || respond(&report::collect().await?)))
         .route_layer(from_fn(only_administrators));
-    Ok(routes.with_state(Arc::new(Process { name, authorities, receiving: Mutex::default(), shutdown })))
+    Ok(routes.with_state(Arc::new(Process { name, ca_bundle, receiving: Mutex::default(), shutdown })))
 }
 
-async fn status(State(process): Shared) -> Answer {
+async fn status(State(process): Shared) -> HandlerResult {
     let of_previous = binary::run(binary::PREVIOUS, &["version"]).await.unwrap_or_default();
-    answer(&Status {
+    respond(&Status {
         name: Some(process.name.clone()),
         version: binary::VERSION.to_owned(),
         digest: binary::own_digest().await?.clone(),
         processor: std::env::consts::ARCH.to_owned(),
         has_previous: Path::new(binary::PREVIOUS).exists(),
         previous_version: binary::parse_version(&of_previous).ok().map(str::to_owned),
-        authorities: process.authorities.clone(),
-        signer: Certificate::parse(&own_authorities()?)?.key_digest,
+        ca_bundle: process.ca_bundle.clone(),
+        signer: Certificate::parse(&own_ca_bundle()?)?.key_digest,
     })
 }
 
-async fn send_binary() -> Answer {
+async fn send_binary() -> HandlerResult {
     Ok(binary::as_body(binary::OWN).await?.into_response())
 }
 
 /// Answers with what the binary prints as its version.
-async fn receive_binary(State(process): Shared, extract::Path(digest): extract::Path<String>, body: Body) -> Answer {
+async fn receive_binary(State(process): Shared, extract::Path(digest): extract::Path<String>, body: Body) -> HandlerResult {
     let _turn = process.receiving.lock().await;
     let temporary = partial(Path::new(binary::NEXT)).display().to_string();
     let checked = save_and_check(body, &temporary, &digest).await;
@@ -91,7 +91,7 @@ async fn receive_binary(State(process): Shared, extract::Path(digest): extract::
     if *binary::own_digest().await? != digest {
         services::remove(binary::PREVIOUS)?;
     }
-    answer(&version)
+    respond(&version)
 }
 
 async fn save_and_check(body: Body, path: &str, digest: &str) -> Result<String> {
@@ -116,25 +116,25 @@ fn parse_id(text: &str) -> Result<Uuid, Refusal> {
     text.parse().map_err(|_| Refusal::new(StatusCode::BAD_REQUEST, "the id of a change must be a UUID"))
 }
 
-async fn start_change(extract::Path(id): extract::Path<String>, body: Body) -> Answer {
+async fn start_change(extract::Path(id): extract::Path<String>, body: Body) -> HandlerResult {
     let change: Change = read_request(body).await?;
     switch::start(parse_id(&id)?, &change).await?;
-    answer(&())
+    respond(&())
 }
 
 /// `null` while the change runs.
-async fn outcome(extract::Path(id): extract::Path<String>) -> Answer {
-    answer(&switch::outcome(parse_id(&id)?))
+async fn outcome(extract::Path(id): extract::Path<String>) -> HandlerResult {
+    respond(&switch::outcome(parse_id(&id)?))
 }
 
-async fn logs(State(process): Shared, body: Body) -> Answer {
+async fn logs(State(process): Shared, body: Body) -> HandlerResult {
     let LogRequest { services, lines, follow } = read_request(body).await?;
     // Without a unit, journalctl would print the logs of all programs.
     let services = if services.is_empty() { Description::load_existing()?.machine.role.services() } else { &services };
     let mut command = log_command(services, lines, if follow { Follow::Yes } else { Follow::No });
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().context("cannot read the logs")?;
-    let pieces = ReaderStream::new(child.stdout.take().context("cannot read the logs")?);
+    let chunks = ReaderStream::new(child.stdout.take().context("cannot read the logs")?);
     // The command is killed when the client goes away.
-    let pieces = pieces.take_until(process.shutdown.clone().cancelled_owned()).inspect(move |_| _ = &child);
-    Ok(Body::from_stream(pieces).into_response())
+    let chunks = chunks.take_until(process.shutdown.clone().cancelled_owned()).inspect(move |_| _ = &child);
+    Ok(Body::from_stream(chunks).into_response())
 }

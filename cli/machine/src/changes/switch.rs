@@ -13,19 +13,19 @@ use tokio::{
     process::{Child, Command},
 };
 use trireme_admin::installed::PKI;
-use trireme_consensus::LOG_FOLDER;
+use trireme_consensus::LOG_DIR;
 use trireme_localcluster::launch;
 use trireme_output::remark;
 use trireme_primitives::clock::{Clock, SystemClock};
 use trireme_storage::engine::segments;
 use trireme_system::spawn_blocking;
-use trireme_transport::certificates::{Authority, Certificate, Credentials, KeyFolder, write_private};
+use trireme_transport::certificates::{Certificate, CertificateAuthority, Credentials, KeyDir, write_private};
 use uuid::Uuid;
 
 use super::reconfigure;
 use crate::{
     binary,
-    certificates::{own_authorities, wait_until_reloaded},
+    certificates::{own_ca_bundle, wait_until_reloaded},
     control::{
         lock,
         messages::{Change, Outcome},
@@ -43,7 +43,7 @@ const COMMAND: &str = "change-machine";
 const FOR_COMMAND: &str = "TRIREME_CHANGE_FOR_COMMAND";
 
 fn outcome_file(id: Uuid) -> PathBuf {
-    Path::new(lock::FOLDER).join(id.to_string())
+    Path::new(lock::DIR).join(id.to_string())
 }
 
 fn command(id: Uuid) -> Command {
@@ -110,14 +110,14 @@ async fn make(change: Change) -> Result<()> {
             changed.inspect_err(|_| drop([binary::NEXT, binary::PREVIOUS].map(remove)))
         }
         Change::RunPrevious => run_previous(&machine).await,
-        Change::Trust(authorities) => {
-            let before = own_authorities()?;
-            let trust = |text: &str| write_private(&KeyFolder::new(Path::new(PKI)).certificate("ca"), text.as_bytes());
-            trust(&authorities)?;
+        Change::Trust(ca_bundle) => {
+            let before = own_ca_bundle()?;
+            let trust = |text: &str| write_private(&KeyDir::new(Path::new(PKI)).certificate("ca"), text.as_bytes());
+            trust(&ca_bundle)?;
             restart_or_undo(&machine, || trust(&before)).await
         }
-        Change::SignWith(authority) => {
-            sign_with(&authority)?;
+        Change::SignWith(ca) => {
+            sign_with(&ca)?;
             wait_until_reloaded().await
         }
         Change::Renew => {
@@ -158,8 +158,8 @@ async fn run_previous(machine: &Machine) -> Result<()> {
 }
 
 async fn convert_log_back() -> Result<()> {
-    let folder = Service::Master.data_dir().join(LOG_FOLDER);
-    let converted = spawn_blocking(move || segments::convert_to_rocksdb(&folder)).await?;
+    let dir = Service::Master.data_dir().join(LOG_DIR);
+    let converted = spawn_blocking(move || segments::convert_to_rocksdb(&dir)).await?;
     converted.context("cannot convert the Raft log for the previous binary")
 }
 
@@ -188,14 +188,14 @@ async fn restart(machine: &Machine) -> Result<()> {
     Ok(())
 }
 
-fn sign_with(authority: &Credentials) -> Result<()> {
-    let files = KeyFolder::new(Path::new(PKI));
+fn sign_with(ca: &Credentials) -> Result<()> {
+    let files = KeyDir::new(Path::new(PKI));
     let _lock = files.lock()?;
-    files.write("ca", authority)?;
-    let authority = Authority::load(Path::new(PKI))?;
+    files.write("ca", ca)?;
+    let ca = CertificateAuthority::load(Path::new(PKI))?;
     for name in files.names()? {
         let old = Certificate::parse(&files.read(&name)?.certificate)?;
-        files.write(&name, &authority.issue(&old.subject, old.lifetime(), SystemClock.now())?)?;
+        files.write(&name, &ca.issue(&old.subject, old.lifetime(), SystemClock.now())?)?;
     }
     Ok(())
 }

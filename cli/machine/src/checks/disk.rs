@@ -1,4 +1,4 @@
-//! Checks of the disk that has the data folders.
+//! Checks of the disk that has the data directories.
 
 use std::{
     fs::File,
@@ -21,33 +21,31 @@ const SLOW_SYNC: Duration = Duration::from_millis(10);
 
 /// The data directory, or the directory in which it will be.
 fn existing(data_dir: &Path) -> PathBuf {
-    data_dir.ancestors().find(|folder| folder.exists()).unwrap_or(Path::new("/")).to_owned()
+    data_dir.ancestors().find(|dir| dir.exists()).unwrap_or(Path::new("/")).to_owned()
 }
 
 /// One finding for each disk.
 pub fn space(data_dirs: impl Iterator<Item = PathBuf>) -> Vec<Finding> {
-    let mut folders: Vec<PathBuf> = data_dirs.map(|data_dir| existing(&data_dir)).collect();
-    folders.dedup_by_key(|folder| folder.metadata().map(|metadata| metadata.dev()).ok());
-    folders.iter().map(|folder| space_in(folder)).collect()
+    let mut dirs: Vec<PathBuf> = data_dirs.map(|data_dir| existing(&data_dir)).collect();
+    dirs.dedup_by_key(|dir| dir.metadata().map(|metadata| metadata.dev()).ok());
+    dirs.iter().map(|dir| space_in(dir)).collect()
 }
 
-fn space_in(folder: &Path) -> Finding {
+fn space_in(dir: &Path) -> Finding {
     const CHECK: &str = "disk space";
-    let free = nix::sys::statvfs::statvfs(folder).map(|disk| disk.blocks_available() * disk.fragment_size());
-    let folder = folder.display();
+    let free = nix::sys::statvfs::statvfs(dir).map(|disk| disk.blocks_available() * disk.fragment_size());
+    let dir = dir.display();
     match free {
-        Ok(free) if free >= MIN_FREE_BYTES => Finding::fine(CHECK, format!("{:.1} GB free in {folder}", free as f64 / 1e9)),
-        Ok(free) => {
-            Finding::failure(CHECK, format!("{folder} has {} MiB free; make room for {}", free >> 20, MIN_FREE_BYTES >> 20))
-        }
-        Err(error) => Finding::failure(CHECK, format!("cannot check {folder}: {error}")),
+        Ok(free) if free >= MIN_FREE_BYTES => Finding::fine(CHECK, format!("{:.1} GB free in {dir}", free as f64 / 1e9)),
+        Ok(free) => Finding::failure(CHECK, format!("{dir} has {} MiB free; make room for {}", free >> 20, MIN_FREE_BYTES >> 20)),
+        Err(error) => Finding::failure(CHECK, format!("cannot check {dir}: {error}")),
     }
 }
 
 pub async fn sync_time(data_dir: &Path) -> Finding {
     const CHECK: &str = "disk sync";
-    let folder = existing(data_dir);
-    let measured = trireme_system::spawn_blocking(move || median_sync_time(&folder)).await;
+    let dir = existing(data_dir);
+    let measured = trireme_system::spawn_blocking(move || median_sync_time(&dir)).await;
     match measured.unwrap_or_else(|error| Err(error.into())) {
         Ok(time) if time < SLOW_SYNC => Finding::fine(CHECK, format!("takes {time:.1?}")),
         Ok(time) => Finding::warning(CHECK, format!("takes {time:.1?}, and each write waits for one; give the master an SSD")),
@@ -55,8 +53,8 @@ pub async fn sync_time(data_dir: &Path) -> Finding {
     }
 }
 
-fn median_sync_time(folder: &Path) -> io::Result<Duration> {
-    let path = folder.join(format!(".trireme-doctor-{}", std::process::id()));
+fn median_sync_time(dir: &Path) -> io::Result<Duration> {
+    let path = dir.join(format!(".trireme-doctor-{}", std::process::id()));
     let mut file = File::create(&path)?;
     std::fs::remove_file(&path)?;
     let started = Instant::now();

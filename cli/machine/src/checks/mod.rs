@@ -14,7 +14,7 @@ use trireme_admin::{
 };
 use trireme_primitives::clock::{Clock, SystemClock};
 use trireme_transport::{
-    certificates::{Certificate, KeyFolder},
+    certificates::{Certificate, KeyDir},
     tls,
 };
 
@@ -105,7 +105,7 @@ async fn one_cluster(masters: &[SocketAddr]) -> Finding {
 
 fn certificates() -> Finding {
     const CHECK: &str = "certificates";
-    let files = KeyFolder::new(Path::new(PKI));
+    let files = KeyDir::new(Path::new(PKI));
     let now = SystemClock.now();
     let read = |name: &String| Certificate::parse(&files.read(name)?.certificate);
     let all = files.names().and_then(|names| names.iter().map(read).collect::<anyhow::Result<Vec<_>>>());

@@ -20,7 +20,7 @@ use trireme_transport::tcp;
 use super::finding::{Finding, output_of};
 use crate::{
     address,
-    certificates::own_authorities,
+    certificates::own_ca_bundle,
     cluster::Cluster,
     control::messages::Outcome,
     description::{Description, Machine, Role},
@@ -137,7 +137,7 @@ pub async fn master(address: SocketAddr, own: &Description) -> Finding {
 }
 
 async fn call_back(master: SocketAddr, own: &Description) -> Result<Outcome> {
-    let server = client::master(master, &own_authorities()?)?;
+    let server = client::master(master, &own_ca_bundle()?)?;
     timeout(CALL_BACK_TIMEOUT, server.post(CALL_BACK, &own.proof())).await?
 }
 

@@ -10,7 +10,7 @@ use trireme_network::load_balancer::SharedAddress;
 use trireme_output::say;
 
 use crate::{
-    certificates::own_authorities,
+    certificates::own_ca_bundle,
     certificates::{CommonNames, parse_api_name},
     changes::switch,
     cluster::Cluster,
@@ -45,7 +45,8 @@ pub struct ConfigureArgs {
     /// Return a setting to its default. May be given more than once.
     #[arg(long, value_name = "NAME")]
     pub unset: Vec<String>,
-    /// Set an environment variable of the services, such as `HTTPS_PROXY`. An empty value removes it. May be given more than once.
+    /// Set an environment variable of the services, such as `HTTPS_PROXY`. An empty value removes it. May be given more than
+    /// once.
     #[arg(long = "env", value_name = "NAME=VALUE", value_parser = parse_assignment)]
     pub variables: Vec<(String, String)>,
     #[command(flatten, next_help_heading = "On all masters")]
@@ -186,7 +187,7 @@ impl MachineFlags {
 }
 
 async fn is_own_master(address: IpAddr) -> Result<bool> {
-    let server = client::master(SocketAddr::new(address, API_PORT), &own_authorities()?)?;
+    let server = client::master(SocketAddr::new(address, API_PORT), &own_ca_bundle()?)?;
     Ok(server.get::<Greeting>(GREETING).await.is_ok())
 }
 

@@ -1,8 +1,8 @@
 //! `trireme connect`: lets kubectl survive the loss of a master where the masters share no address.
 //!
-//! A kubeconfig has one server, but kubectl runs its credential plugin before the first request. This plugin starts a balancer on the
-//! loopback interface unless one runs, and returns the administrator's certificate. The balancer passes TLS through, so other users of
-//! the machine gain nothing by calling it or by taking its port.
+//! A kubeconfig has one server, but kubectl runs its credential plugin before the first request. This plugin starts a balancer on
+//! the loopback interface unless one runs, and returns the administrator's certificate. The balancer passes TLS through, so other
+//! users of the machine gain nothing by calling it or by taking its port.
 
 use std::{
     collections::BTreeSet,
@@ -37,7 +37,7 @@ use trireme_transport::{certificates::Credentials, tcp, tls::LiveCertificate};
 use crate::known_masters;
 
 const API_VERSION: &str = "client.authentication.k8s.io/v1beta1";
-/// Has the authorities, the certificate and the key, as JSON in Base64. Other users cannot read the variables of a process.
+/// Has the CAs, the certificate and the key, as JSON in Base64. Other users cannot read the variables of a process.
 const SECRET_VARIABLE: &str = "TRIREME_CONNECT";
 /// Below the ports that Linux gives to outgoing connections, and below the NodePorts.
 const PORTS: std::ops::Range<u16> = 20_000..30_000;
@@ -60,15 +60,15 @@ pub struct ConnectArgs {
 
 /// The URL of the balancer, and the user that starts it. With other certificates it has another port, because one that runs keeps
 /// those that it has.
-pub(super) fn plugin(masters: &[SocketAddr], authorities: &str, admin: &Credentials) -> (String, Value) {
-    let digest = Sha256::digest([authorities, &admin.certificate].concat());
+pub(super) fn plugin(masters: &[SocketAddr], ca_bundle: &str, admin: &Credentials) -> (String, Value) {
+    let digest = Sha256::digest([ca_bundle, &admin.certificate].concat());
     let port = PORTS.start + u16::from_be_bytes([digest[0], digest[1]]) % (PORTS.end - PORTS.start);
     let masters: Vec<String> = masters.iter().map(SocketAddr::to_string).collect();
     let exec = json!({
         "apiVersion": API_VERSION,
         "command": "trireme",
         "args": ["connect", "--port", port.to_string(), "--masters", masters.join(",")],
-        "env": [{ "name": SECRET_VARIABLE, "value": STANDARD.encode(json!([authorities, admin]).to_string()) }],
+        "env": [{ "name": SECRET_VARIABLE, "value": STANDARD.encode(json!([ca_bundle, admin]).to_string()) }],
         "installHint": "This context needs the program trireme. The contexts of the individual masters work without it.",
     });
     (format!("https://127.0.0.1:{port}"), json!({ "exec": exec }))
@@ -76,10 +76,10 @@ pub(super) fn plugin(masters: &[SocketAddr], authorities: &str, admin: &Credenti
 
 pub async fn run(args: &ConnectArgs) -> Result<()> {
     let secret = std::env::var(SECRET_VARIABLE).ok().and_then(|text| serde_json::from_slice(&STANDARD.decode(text).ok()?).ok());
-    let (authorities, admin): (String, Credentials) = secret.context("kubectl runs this; see `trireme kubeconfig`")?;
+    let (ca_bundle, admin): (String, Credentials) = secret.context("kubectl runs this; see `trireme kubeconfig`")?;
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, args.port));
     if args.serve {
-        return balance(address, &args.masters, &LiveCertificate::new(&authorities, &admin)?).await;
+        return balance(address, &args.masters, &LiveCertificate::new(&ca_bundle, &admin)?).await;
     }
     if TcpStream::connect(address).await.is_err() {
         start_balancer(address).await?;

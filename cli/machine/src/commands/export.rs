@@ -16,8 +16,8 @@ use trireme_admin::{
     snapshot::Restoration,
 };
 use trireme_apiserver::{Encryption, WatchedFiles};
-use trireme_consensus::STATE_FOLDER;
-use trireme_migrate::etcd::{self, Target};
+use trireme_consensus::STATE_DIR;
+use trireme_migrate::etcd::{self, ExportTarget};
 use trireme_output::{confirm, say};
 use trireme_storage::{
     engine::rocks::{RocksEngine, RocksOptions},
@@ -60,10 +60,10 @@ pub struct ExportArgs {
 }
 
 impl ExportArgs {
-    fn target(&self) -> Result<Target> {
+    fn target(&self) -> Result<ExportTarget> {
         match (&self.etcd_data_dir, &self.etcd_snapshot) {
-            (Some(directory), _) => Ok(Target::DataDir(directory.clone())),
-            (None, Some(file)) => Ok(Target::Snapshot(file.clone())),
+            (Some(directory), _) => Ok(ExportTarget::DataDir(directory.clone())),
+            (None, Some(file)) => Ok(ExportTarget::Snapshot(file.clone())),
             (None, None) => bail!("specify --etcd-data-dir or --etcd-snapshot"),
         }
     }
@@ -87,8 +87,10 @@ pub async fn run(args: ExportArgs) -> Result<()> {
         None => export_master(&args, encryption, target.clone()).await?,
     };
     match target {
-        Target::DataDir(directory) => say!("{} has {objects} objects. Start etcd there, as a new cluster.", directory.display()),
-        Target::Snapshot(file) => say!("{} has {objects} objects. Restore it on every member of etcd.", file.display()),
+        ExportTarget::DataDir(directory) => {
+            say!("{} has {objects} objects. Start etcd there, as a new cluster.", directory.display())
+        }
+        ExportTarget::Snapshot(file) => say!("{} has {objects} objects. Restore it on every member of etcd.", file.display()),
     }
     say!("Then start kube-apiserver, the controller manager and the scheduler, with the keys that they had before the import.");
     if encryption_config.is_some() {
@@ -100,7 +102,7 @@ pub async fn run(args: ExportArgs) -> Result<()> {
     Ok(())
 }
 
-async fn export_master(args: &ExportArgs, encryption: Encryption, target: Target) -> Result<usize> {
+async fn export_master(args: &ExportArgs, encryption: Encryption, target: ExportTarget) -> Result<usize> {
     let own = Description::load_existing()?.machine;
     installed::admin_paths()?;
     let data = Service::Master.data_dir();
@@ -121,7 +123,7 @@ async fn export_master(args: &ExportArgs, encryption: Encryption, target: Target
         spawn_blocking(move || etcd::export(&state, &encryption, &target)).await?
     };
     let exported = exporting.await;
-    remove(master_data::work_folder(&data))?;
+    remove(master_data::work_dir(&data))?;
     if exported.is_err() && was_running {
         Service::Master.start().await?;
     }
@@ -158,15 +160,15 @@ fn check_is_last_master(own_name: &str, members: impl Iterator<Item = String>) -
     )
 }
 
-async fn export_snapshot(file: &Path, encryption: Encryption, target: Target) -> Result<usize> {
-    let (Target::DataDir(path) | Target::Snapshot(path)) = &target;
+async fn export_snapshot(file: &Path, encryption: Encryption, target: ExportTarget) -> Result<usize> {
+    let (ExportTarget::DataDir(path) | ExportTarget::Snapshot(path)) = &target;
     let work = partial(&path.with_extension("state"));
     remove(&work)?;
     let restoration = Restoration { file: file.to_owned(), target: work.clone(), bump_revision: 0 };
     let exported = spawn_blocking(move || {
         let member = Master { name: "export".to_owned(), address: std::net::Ipv4Addr::LOCALHOST.into() }.member();
         restoration.restore_master(&member.name.clone(), "export", &[member])?;
-        let engine = RocksEngine::open(restoration.target.join(STATE_FOLDER), RocksOptions::for_state())?;
+        let engine = RocksEngine::open(restoration.target.join(STATE_DIR), RocksOptions::for_state())?;
         let state = StateMachine::open(Arc::new(engine)).context("cannot read the snapshot")?;
         etcd::export(&state, &encryption, &target)
     });

@@ -17,7 +17,7 @@ use trireme_admin::{
 use trireme_localcluster::args::LifetimeArgs;
 use trireme_network::{load_balancer::SharedAddress, machine_network::MachineNetwork};
 use trireme_primitives::clock::{Clock, SystemClock};
-use trireme_transport::certificates::Authority;
+use trireme_transport::certificates::CertificateAuthority;
 
 use super::{
     setup::{self, MachineArgs, Ports},
@@ -33,7 +33,7 @@ use crate::{
     ranges::{self, Ranges},
     readiness,
     services::Service,
-    settings::{self, Chosen, Group, SNAPSHOT_FOLDER, SettingNames},
+    settings::{self, Chosen, Group, SNAPSHOT_DIR, SettingNames},
 };
 
 const CLUSTER_ID_DIGITS: usize = 10;
@@ -145,7 +145,7 @@ async fn steps(args: &InitArgs, description: &Description, chosen: &Chosen) -> R
     let machine = &description.machine;
     if !Service::Master.has_settings() {
         ensure!(!description.is_finished, "{} is missing; restore it from a backup", Service::Master.settings_file());
-        Authority::open(Path::new(PKI), SystemClock.now())?;
+        CertificateAuthority::open(Path::new(PKI), SystemClock.now())?;
         let mut settings = prepare_first_master(machine, chosen, &args.api.common_names(chosen)?)?;
         settings.entry("default-storage-class").or_insert(json!(true));
         settings::write(Service::Master, &settings)?;
@@ -166,7 +166,7 @@ async fn steps(args: &InitArgs, description: &Description, chosen: &Chosen) -> R
 /// Issues the certificates of a new cluster's first master, and returns its complete settings. The CA must be in place.
 pub(super) fn prepare_first_master(machine: &Machine, chosen: &Chosen, common: &CommonNames) -> Result<Settings> {
     let mut settings = chosen.master.clone();
-    settings.entry("snapshot-to").or_insert(json!(SNAPSHOT_FOLDER));
+    settings.entry("snapshot-to").or_insert(json!(SNAPSHOT_DIR));
     let cluster_id = &uuid::Uuid::new_v4().simple().to_string()[..CLUSTER_ID_DIGITS];
     certificates::issue_for_master(machine, cluster_id, common, chosen.shared_address())?;
     let members = [machine.as_master()];

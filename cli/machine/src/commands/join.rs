@@ -14,7 +14,7 @@ use trireme_output::say;
 use super::setup::{self, MachineArgs, Ports};
 use crate::{
     address, binary,
-    certificates::own_authorities,
+    certificates::own_ca_bundle,
     checks::{self, Level},
     description::{Description, Role},
     enrollment::{self, Enrollment},
@@ -122,10 +122,10 @@ async fn advise_on_even_number(master: &Server) {
 async fn connect_and_verify(name: &str, token: &Token, found: Option<&Description>) -> Result<(Server, Greeting)> {
     let address = resolve(name).await?;
     let greeting = client::unverified_greeting(address).await?;
-    let pinned = token.pinned(&greeting.authorities);
+    let pinned = token.pinned(&greeting.ca_bundle);
     let pinned = pinned
         .with_context(|| format!("{name} has a CA that does not match the token; check the address, or get a new token"))?;
-    let own = own_authorities().ok().filter(|_| found.is_some());
+    let own = own_ca_bundle().ok().filter(|_| found.is_some());
     ensure!(own.is_none_or(|own| token.pinned(&own).is_some()), "this machine is in another cluster; run `trireme reset` first");
     checks::clock_offset(greeting.now, address)?;
     let master = client::master(address, &pinned.to_pem())?;
@@ -208,6 +208,6 @@ impl Joining<'_> {
         Service::Node.stop().await?;
         let left = self.masters.leave(self.description).await;
         // Without the CA's certificate, the machine was not admitted.
-        if own_authorities().is_ok() { left } else { Ok(()) }
+        if own_ca_bundle().is_ok() { left } else { Ok(()) }
     }
 }

@@ -15,7 +15,7 @@ use trireme_localcluster::{
     spec::ClusterSpec,
 };
 use trireme_output::{remark, say};
-use trireme_transport::certificates::{KeyFolder, Subject, create_private_folder, write_private};
+use trireme_transport::certificates::{KeyDir, Subject, create_private_dir, write_private};
 
 use super::connect;
 use crate::{
@@ -37,7 +37,7 @@ pub struct KubeconfigArgs {
     #[arg(long, value_name = "URL")]
     pub server: Option<url::Url>,
     #[command(flatten)]
-    pub folder: DataDirArgs,
+    pub dir: DataDirArgs,
 }
 
 /// What a kubeconfig says of a cluster.
@@ -50,10 +50,10 @@ struct Access {
 }
 
 pub fn run(args: &KubeconfigArgs) -> Result<()> {
-    let access = if installed::is_meant(&args.folder) { of_this_machine()? } else { of_local_cluster(&args.folder)? };
+    let access = if installed::is_meant(&args.dir) { of_this_machine()? } else { of_local_cluster(&args.dir)? };
     let context = args.context.clone().unwrap_or_else(|| format!("trireme-{}", access.id));
     let server = args.server.as_ref().map(|url| url.as_str().trim_end_matches('/').to_owned());
-    if let Some(url) = args.server.as_ref().filter(|_| installed::is_meant(&args.folder)) {
+    if let Some(url) = args.server.as_ref().filter(|_| installed::is_meant(&args.dir)) {
         warn_unless_certified(url)?;
     }
     if !args.merge {
@@ -63,7 +63,7 @@ pub fn run(args: &KubeconfigArgs) -> Result<()> {
     let path = file_of_kubectl()?;
     let text = add_to(&kubeconfig::read(&path)?, &access, &context, server);
     let text = text.with_context(|| format!("cannot add to {}", path.display()))?;
-    create_private_folder(path.parent().unwrap_or(Path::new("/")))?;
+    create_private_dir(path.parent().unwrap_or(Path::new("/")))?;
     write_private(&path, text.as_bytes())?;
     say!("The current context of {} is {context}.", path.display());
     Ok(())
@@ -88,8 +88,8 @@ fn of_this_machine() -> Result<Access> {
     Ok(Access { id: origin(&settings::own_cluster_id()?).to_owned(), pki: PKI.into(), balanced, masters })
 }
 
-fn of_local_cluster(folder: &DataDirArgs) -> Result<Access> {
-    let layout = Layout::find(folder.data_dir.as_deref())?;
+fn of_local_cluster(dir: &DataDirArgs) -> Result<Access> {
+    let layout = Layout::find(dir.data_dir.as_deref())?;
     let spec = ClusterSpec::load_existing(&layout)?;
     let masters = spec.masters.iter().map(|master| (master.name.clone(), master.api)).collect();
     Ok(Access { id: spec.short_id().to_owned(), pki: layout.pki(), balanced: Some(spec.balancer()), masters })
@@ -108,8 +108,8 @@ fn file_of_kubectl() -> Result<PathBuf> {
 
 /// Adds `context`, which survives the loss of a master, and a context for each master.
 fn add_to(existing: &str, access: &Access, context: &str, server: Option<String>) -> Result<String> {
-    let files = KeyFolder::new(&access.pki);
-    let authorities = files.read("ca")?.certificate;
+    let files = KeyDir::new(&access.pki);
+    let ca_bundle = files.read("ca")?.certificate;
     let admin = files.read("admin")?;
     let direct =
         |(name, api): &(String, SocketAddr)| Server { context: format!("{context}-{name}"), url: format!("https://{api}") };
@@ -122,9 +122,9 @@ fn add_to(existing: &str, access: &Access, context: &str, server: Option<String>
         }
         None => {
             let masters: Vec<SocketAddr> = access.masters.iter().map(|(_, api)| *api).collect();
-            let (url, plugin) = connect::plugin(&masters, &authorities, &admin);
-            merge_for_user(existing, &[Server { context: context.to_owned(), url }], &authorities, context, plugin)?
+            let (url, plugin) = connect::plugin(&masters, &ca_bundle, &admin);
+            merge_for_user(existing, &[Server { context: context.to_owned(), url }], &ca_bundle, context, plugin)?
         }
     };
-    kubeconfig::use_context(&merge_for_user(&text, &servers, &authorities, &user, kubeconfig::credentials(&admin))?, context)
+    kubeconfig::use_context(&merge_for_user(&text, &servers, &ca_bundle, &user, kubeconfig::credentials(&admin))?, context)
 }

@@ -28,7 +28,7 @@ pub struct LogsArgs {
     #[arg(short, long)]
     pub follow: bool,
     #[command(flatten)]
-    pub folder: DataDirArgs,
+    pub dir: DataDirArgs,
 }
 
 impl LogsArgs {
@@ -42,7 +42,7 @@ impl LogsArgs {
 
 pub async fn run(args: &LogsArgs) -> Result<()> {
     let follow = if args.follow { Follow::Yes } else { Follow::No };
-    if !installed::is_meant(&args.folder) {
+    if !installed::is_meant(&args.dir) {
         return print_local(args, follow).await;
     }
     let own = Description::load_existing()?.machine;
@@ -54,10 +54,10 @@ pub async fn run(args: &LogsArgs) -> Result<()> {
     let client = client.with_context(|| format!("no machine {name} has joined; `trireme status` lists them"))?;
     let request = LogRequest { services: args.services(&client.machine)?, lines: args.lines, follow: args.follow };
     let body = client.logs(&request).await.with_context(|| format!("run `trireme logs` on {name} itself"))?;
-    let mut pieces = body.into_data_stream();
+    let mut chunks = body.into_data_stream();
     let mut output = tokio::io::stdout();
-    while let Some(piece) = pieces.try_next().await? {
-        match output.write_all(&piece).await.and(output.flush().await) {
+    while let Some(chunk) = chunks.try_next().await? {
+        match output.write_all(&chunk).await.and(output.flush().await) {
             Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => break,
             written => written.context("cannot write to the standard output")?,
         }
@@ -66,7 +66,7 @@ pub async fn run(args: &LogsArgs) -> Result<()> {
 }
 
 async fn print_local(args: &LogsArgs, follow: Follow) -> Result<()> {
-    let layout = Layout::find(args.folder.data_dir.as_deref())?;
+    let layout = Layout::find(args.dir.data_dir.as_deref())?;
     let spec = ClusterSpec::load_existing(&layout)?;
     let mut names = match &args.name {
         Some(name) => spec.processes_named(name)?,

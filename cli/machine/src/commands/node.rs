@@ -45,7 +45,7 @@ pub struct AddArgs {
     #[arg(long, value_name = "ZONE")]
     pub zone: Option<String>,
     #[command(flatten)]
-    pub folder: DataDirArgs,
+    pub dir: DataDirArgs,
 }
 
 #[derive(Debug, Args)]
@@ -59,7 +59,7 @@ pub struct RemoveArgs {
     #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = clap::value_parser!(u64).range(..=MAX_DURATION_SECONDS))]
     pub timeout_seconds: u64,
     #[command(flatten)]
-    pub folder: DataDirArgs,
+    pub dir: DataDirArgs,
 }
 
 impl RemoveArgs {
@@ -70,12 +70,12 @@ impl RemoveArgs {
 
 pub async fn run(command: NodeCommand) -> Result<()> {
     match command {
-        NodeCommand::Add(args) if installed::is_meant(&args.folder) => {
+        NodeCommand::Add(args) if installed::is_meant(&args.dir) => {
             ensure!(args.name.is_none() && args.zone.is_none(), "a real machine gets its name and zone from `trireme join`");
             token::say_line(Role::Node, token::DEFAULT_LIFETIME).await
         }
         NodeCommand::Add(args) => add_local(args).await,
-        NodeCommand::Remove(args) if installed::is_meant(&args.folder) => remove_machine(&args).await,
+        NodeCommand::Remove(args) if installed::is_meant(&args.dir) => remove_machine(&args).await,
         NodeCommand::Remove(args) => remove_local(&args).await,
     }
 }
@@ -84,9 +84,9 @@ async fn ask_supervisor(layout: &Layout, request: &Request) -> Result<Vec<Proces
     control::ask(layout, request).await?.ok_or_else(|| layout.not_running())
 }
 
-async fn add_local(AddArgs { name, zone, folder }: AddArgs) -> Result<()> {
-    let layout = Layout::find(folder.data_dir.as_deref())?;
-    let nodes: Api<Node> = Api::all(ApiArgs { folder, kubeconfig: None }.connect().await?);
+async fn add_local(AddArgs { name, zone, dir }: AddArgs) -> Result<()> {
+    let layout = Layout::find(dir.data_dir.as_deref())?;
+    let nodes: Api<Node> = Api::all(ApiArgs { dir, kubeconfig: None }.connect().await?);
     let name = ask_supervisor(&layout, &Request::AddNode { name, zone }).await?.pop().context("no node was added")?.name;
     let deadline = Instant::now() + READY_TIMEOUT;
     while !nodes.get(&name).await.is_ok_and(|node| is_ready(&node)) {
@@ -101,7 +101,7 @@ async fn add_local(AddArgs { name, zone, folder }: AddArgs) -> Result<()> {
 
 async fn remove_local(args: &RemoveArgs) -> Result<()> {
     let name = &args.name;
-    let layout = Layout::find(args.folder.data_dir.as_deref())?;
+    let layout = Layout::find(args.dir.data_dir.as_deref())?;
     ClusterSpec::load_existing(&layout)?.without_node(name)?;
     ask_supervisor(&layout, &Request::List).await?;
     let data = layout.process(name);
@@ -110,7 +110,7 @@ async fn remove_local(args: &RemoveArgs) -> Result<()> {
     {
         bail!("this would delete the volumes in {}; delete their claims, or add --force", volumes.display());
     }
-    let api = ApiArgs { folder: args.folder.clone(), kubeconfig: None }.connect().await?;
+    let api = ApiArgs { dir: args.dir.clone(), kubeconfig: None }.connect().await?;
     args.drain(&api).await?;
     // Only after the drain are the volumes of drivers unmounted, so that the files below them show.
     if !args.force

@@ -118,7 +118,7 @@ pub async fn run(args: RecoverArgs) -> Result<()> {
     if !Path::new(binary::INSTALLED).exists() {
         binary::copy(binary::OWN, binary::INSTALLED)?;
     }
-    remove(master_data::work_folder(&data))?;
+    remove(master_data::work_dir(&data))?;
     readiness::start_all(machine).await?;
     say!("{}", recovery.report);
     wait_for_other_masters(waiting).await;
@@ -138,7 +138,7 @@ async fn prepare_new_data(args: &RecoverArgs, machine: &Machine, data: &Path) ->
     }
     let masters = ask_masters().await?;
     let with_quorum = masters.iter().find(|master| master.has_quorum).map(|master| &master.name);
-    let work = master_data::work_folder(data);
+    let work = master_data::work_dir(data);
     let (file, snapshot) = match (&args.snapshot, with_quorum) {
         (Some(given), _) => {
             let file = args.sources()?.fetch(given, &data.join(DOWNLOAD_FILE)).await?;
@@ -234,7 +234,7 @@ async fn save_own_data(data: &Path, cluster_id: &str, newest_elsewhere: Option<(
         snapshots::save_state(Occasion::Recovered, cluster_id, state).await
     };
     let saved = saving.await;
-    remove(master_data::work_folder(data))?;
+    remove(master_data::work_dir(data))?;
     if saved.is_err() && was_running {
         Service::Master.start().await?;
     }

@@ -11,12 +11,12 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use tokio::{process::Command, time::timeout};
 use trireme_admin::{
-    installed::{self, DESCRIPTION, FOLDER, KUBECONFIG, MASTERS, PKI},
+    installed::{self, DESCRIPTION, DIR, KUBECONFIG, MASTERS, PKI},
     members::{MemberList, remove_member},
 };
 use trireme_output::{confirm, remark, say};
 use trireme_primitives::clock::{Clock, SystemClock};
-use trireme_transport::certificates::{create_private_folder, partial};
+use trireme_transport::certificates::{create_private_dir, partial};
 
 use crate::{
     address, binary,
@@ -27,7 +27,7 @@ use crate::{
     joining::client::{CONTACTS_FILE, MastersClient},
     master_data, node_data,
     services::{self, Service, remove, remove_or_empty},
-    settings::{self, NODE_DEFAULTS, SNAPSHOT_FOLDER},
+    settings::{self, NODE_DEFAULTS, SNAPSHOT_DIR},
     snapshots::{self, Occasion},
 };
 
@@ -99,12 +99,12 @@ fn warning(name: &str) -> String {
     if is_last_known_master(name) {
         return format!(
             "{name} is the LAST MASTER: this ends the cluster, stops the pods of {name}, and deletes its settings and images. A \
-             final snapshot and a copy of the keys stay in {SNAPSHOT_FOLDER}. Volumes stay too."
+             final snapshot and a copy of the keys stay in {SNAPSHOT_DIR}. Volumes stay too."
         );
     }
     format!(
         "This stops the pods of {name}, and deletes its keys, settings and images, its copy of the cluster's objects, and its \
-         snapshots in {SNAPSHOT_FOLDER}. Volumes stay."
+         snapshots in {SNAPSHOT_DIR}. Volumes stay."
     )
 }
 
@@ -174,8 +174,8 @@ async fn save_what_is_left(args: &ResetArgs) -> Result<()> {
     };
     match saved.await {
         Ok((snapshot, Some(settings))) => say!(
-            "This may have been the last master, so its snapshots and keys stay in {SNAPSHOT_FOLDER}. To bring the cluster back:\n\n  \
-             cp -aT {} {FOLDER}\n  trireme recover --snapshot {}\n",
+            "This may have been the last master, so its snapshots and keys stay in {SNAPSHOT_DIR}. To bring the cluster back:\n\n  \
+             cp -aT {} {DIR}\n  trireme recover --snapshot {}\n",
             settings.display(),
             snapshot.map_or("FILE".into(), |file| file.display().to_string())
         ),
@@ -199,7 +199,7 @@ async fn save_final_snapshot(cluster_id: &str) -> Result<Option<PathBuf>> {
         return Ok(None);
     }
     let saved = async { snapshots::save_state(Occasion::Final, cluster_id, master_data::salvage(&data).await?).await }.await;
-    remove(master_data::work_folder(&data))?;
+    remove(master_data::work_dir(&data))?;
     Ok(Some(saved?.0))
 }
 
@@ -208,14 +208,14 @@ async fn copy_settings(cluster_id: &str) -> Result<Option<PathBuf>> {
     if !Service::Master.has_settings() || !Description::load_existing()?.machine.role.has_master() {
         return Ok(None);
     }
-    create_private_folder(Path::new(SNAPSHOT_FOLDER))?;
-    let copy = Path::new(SNAPSHOT_FOLDER).join(Occasion::Final.file_name(cluster_id, SystemClock.now())).with_extension("etc");
-    let copied = Command::new("cp").arg("-aT").arg(FOLDER).arg(&copy).output().await.context("cannot run cp")?;
-    ensure!(copied.status.success(), "cannot copy {FOLDER}: {}", String::from_utf8_lossy(&copied.stderr).trim());
+    create_private_dir(Path::new(SNAPSHOT_DIR))?;
+    let copy = Path::new(SNAPSHOT_DIR).join(Occasion::Final.file_name(cluster_id, SystemClock.now())).with_extension("etc");
+    let copied = Command::new("cp").arg("-aT").arg(DIR).arg(&copy).output().await.context("cannot run cp")?;
+    ensure!(copied.status.success(), "cannot copy {DIR}: {}", String::from_utf8_lossy(&copied.stderr).trim());
     Ok(Some(copy))
 }
 
-/// Leaves files that the user has put into the folder of settings. The description goes last, so that this can be repeated.
+/// Leaves files that the user has put into the directory of settings. The description goes last, so that this can be repeated.
 pub(super) async fn remove_everything(description: &Description, snapshots: Snapshots) -> Result<()> {
     for service in [Service::Node, Service::Master] {
         service.uninstall().await?;
@@ -230,7 +230,7 @@ pub(super) async fn remove_everything(description: &Description, snapshots: Snap
     for service in [Service::Node, Service::Master] {
         paths.extend([service.log_file(), service.settings_file().into()]);
     }
-    paths.extend([lock::FOLDER, binary::NEXT, binary::PREVIOUS, binary::EXAMINED, PKI, KUBECONFIG, MASTERS].map(PathBuf::from));
+    paths.extend([lock::DIR, binary::NEXT, binary::PREVIOUS, binary::EXAMINED, PKI, KUBECONFIG, MASTERS].map(PathBuf::from));
     paths.extend([address::INTERFACE_FILE, environment::FILE, CONTACTS_FILE, NODE_DEFAULTS].map(PathBuf::from));
     paths.extend(description.has_copied_binary.then(|| binary::INSTALLED.into()));
     paths.push(DESCRIPTION.into());
@@ -238,6 +238,6 @@ pub(super) async fn remove_everything(description: &Description, snapshots: Snap
         remove(partial(&path))?;
         remove_or_empty(&path)?;
     }
-    let _have_other_files = [FOLDER, SNAPSHOT_FOLDER].map(fs::remove_dir);
+    let _have_other_files = [DIR, SNAPSHOT_DIR].map(fs::remove_dir);
     Ok(())
 }

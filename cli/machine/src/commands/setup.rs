@@ -1,4 +1,5 @@
-//! The steps that `init`, `join` and `migrate import` share. Each can be repeated, so a command that was killed goes on when it is run again.
+//! The steps that `init`, `join` and `migrate import` share. Each can be repeated, so a command that was killed goes on when it
+//! is run again.
 
 use std::{collections::BTreeSet, fs, net::IpAddr, os::unix::fs::PermissionsExt, path::Path};
 
@@ -6,9 +7,9 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
-use trireme_admin::installed::{FOLDER, KUBECONFIG, PKI};
+use trireme_admin::installed::{DIR, KUBECONFIG, PKI};
 use trireme_output::{remark, say, shell_word};
-use trireme_transport::certificates::create_private_folder;
+use trireme_transport::certificates::create_private_dir;
 
 use super::reset::{self, Snapshots};
 use crate::{
@@ -212,16 +213,16 @@ pub async fn install(
 
 /// Creates what every machine has: its description, the installed binary, and the directory for its keys.
 pub fn create_files(description: &Description) -> Result<()> {
-    if !Path::new(FOLDER).exists() {
-        fs::create_dir(FOLDER).with_context(|| format!("cannot create {FOLDER}"))?;
+    if !Path::new(DIR).exists() {
+        fs::create_dir(DIR).with_context(|| format!("cannot create {DIR}"))?;
         // Commands of other users must see that they need root.
-        fs::set_permissions(FOLDER, fs::Permissions::from_mode(0o755))?;
+        fs::set_permissions(DIR, fs::Permissions::from_mode(0o755))?;
     }
     description.save()?;
     if !Path::new(binary::INSTALLED).exists() {
         binary::copy(binary::OWN, binary::INSTALLED)?;
     }
-    create_private_folder(Path::new(PKI))?;
+    create_private_dir(Path::new(PKI))?;
     if description.is_finished { Ok(()) } else { keep_proxies() }
 }
 

@@ -48,7 +48,7 @@ pub struct SupportBundleArgs {
     /// Where to write the archive [default: `trireme-support-` and the time, in the current directory].
     pub file: Option<PathBuf>,
     #[command(flatten)]
-    pub folder: DataDirArgs,
+    pub dir: DataDirArgs,
 }
 
 /// The contents of files by their names. What cannot be collected has the reason in its place.
@@ -62,14 +62,14 @@ pub async fn run(args: SupportBundleArgs) -> Result<()> {
     let now = SystemClock.now();
     let path = args.file.unwrap_or_else(|| format!("trireme-support-{}.tar.gz", now.strftime("%Y%m%dT%H%M%SZ")).into());
     ensure!(!path.exists(), "{} exists; choose another name", path.display());
-    let mut files = if installed::is_meant(&args.folder) { of_machines().await? } else { of_local_cluster(&args.folder)? };
-    let folder = args.folder.data_dir.as_ref().map(|folder| format!("--data-dir={}", folder.display()));
+    let mut files = if installed::is_meant(&args.dir) { of_machines().await? } else { of_local_cluster(&args.dir)? };
+    let dir = args.dir.data_dir.as_ref().map(|dir| format!("--data-dir={}", dir.display()));
     for words in COMMANDS {
-        let folder = folder.as_deref().filter(|_| words != ["version"]);
-        let printed = binary::run(binary::OWN, &words.iter().copied().chain(folder).collect::<Vec<_>>()).await;
+        let dir = dir.as_deref().filter(|_| words != ["version"]);
+        let printed = binary::run(binary::OWN, &words.iter().copied().chain(dir).collect::<Vec<_>>()).await;
         files.insert(format!("{}.txt", words.join("-")), or_reason(printed));
     }
-    let reading = async { of_api(&ApiArgs { folder: args.folder, kubeconfig: None }.connect().await?).await };
+    let reading = async { of_api(&ApiArgs { dir: args.dir, kubeconfig: None }.connect().await?).await };
     let secrets = match timeout(API_TIMEOUT, reading).await.context("the API does not respond").flatten() {
         Ok((objects, secrets)) => {
             files.extend(objects);
@@ -108,8 +108,8 @@ async fn of_machines() -> Result<Files> {
     Ok(files)
 }
 
-fn of_local_cluster(folder: &DataDirArgs) -> Result<Files> {
-    let layout = Layout::find(folder.data_dir.as_deref())?;
+fn of_local_cluster(dir: &DataDirArgs) -> Result<Files> {
+    let layout = Layout::find(dir.data_dir.as_deref())?;
     let spec = ClusterSpec::load_existing(&layout)?;
     let logs = spec.process_names().map(|name| (format!("{name}.log"), layout.process_log(name)));
     let others = [("supervisor.log".to_owned(), layout.supervisor_log()), ("cluster.yaml".to_owned(), layout.spec())];

@@ -14,11 +14,11 @@ use trireme_primitives::{
     plural::counted,
 };
 use trireme_storage::store::Store;
-use trireme_transport::certificates::KeyFolder;
+use trireme_transport::certificates::KeyDir;
 
 use super::setup::ZONE_PLACEHOLDER;
 use crate::{
-    certificates::own_authorities,
+    certificates::own_ca_bundle,
     cluster::Cluster,
     description::{Description, Role},
     joining::{
@@ -106,8 +106,8 @@ async fn list(output: OutputFormat) -> Result<()> {
 async fn revoke(id_or_token: &str) -> Result<()> {
     let cluster = Cluster::connect()?;
     let token = id_or_token.parse::<Token>().ok();
-    let authority = KeyFolder::new(Path::new(PKI)).read("ca").context("cannot read the CA's key")?;
-    if token.as_ref().is_some_and(|token| token.is_signed_by(&authority)) {
+    let ca = KeyDir::new(Path::new(PKI)).read("ca").context("cannot read the CA's key")?;
+    if token.as_ref().is_some_and(|token| token.is_signed_by(&ca)) {
         cluster.revoke_token(SIGNED_TOKENS).await?;
         say!("That token is from before the upgrade. All such tokens are revoked.");
         return Ok(());
@@ -158,7 +158,7 @@ pub(super) async fn issue(role: Role, lifetime: SignedDuration) -> Result<Token>
 
 fn generate(role: Role, lifetime: SignedDuration) -> Result<(Token, TokenRecord)> {
     let now = SystemClock.now();
-    let token = Token::generate(&own_authorities()?, role, now + lifetime)?;
+    let token = Token::generate(&own_ca_bundle()?, role, now + lifetime)?;
     let record = TokenRecord::of(&token, now);
     Ok((token, record))
 }

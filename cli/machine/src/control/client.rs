@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::messages::{BINARY, CHANGES, Change, LOGS, LogRequest, Outcome, Pending, REPORT, STATUS, Status};
 use crate::{
     description::{Machine, Role},
-    https::{Server, read_answer},
+    https::{Server, read_response},
     readiness::READY_TIMEOUT,
 };
 
@@ -61,7 +61,7 @@ impl MachineClient {
         let mut failures = Vec::new();
         for server in self.servers() {
             match ask(server).await {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(error) => failures.push(format!("{error:#}")),
             }
         }
@@ -96,7 +96,8 @@ impl MachineClient {
 
     /// The machine checks that the binary runs there. Returns what it prints as its version.
     pub async fn send_binary(&self, content: Body, digest: &str) -> Result<String> {
-        let sending = async { read_answer(self.first()?.send(Method::PUT, &format!("{BINARY}/{digest}"), content).await?).await };
+        let sending =
+            async { read_response(self.first()?.send(Method::PUT, &format!("{BINARY}/{digest}"), content).await?).await };
         timeout(UPLOAD_TIMEOUT, sending).await.context("timed out uploading the binary")?
     }
 

@@ -4,15 +4,15 @@ use std::{fs::File, path::Path};
 
 use anyhow::{Context, Result};
 use trireme_system::spawn_blocking;
-use trireme_transport::certificates::create_private_folder;
+use trireme_transport::certificates::create_private_dir;
 
 /// Has the locks, and a file with the outcome of each change.
-pub const FOLDER: &str = "/run/trireme-changes";
+pub const DIR: &str = "/run/trireme-changes";
 const CHANGE_LOCK: &str = ".lock";
 
 pub fn open(name: &str) -> Result<File> {
-    create_private_folder(Path::new(FOLDER))?;
-    let path = Path::new(FOLDER).join(name);
+    create_private_dir(Path::new(DIR))?;
+    let path = Path::new(DIR).join(name);
     File::options().create(true).append(true).open(&path).with_context(|| format!("cannot open {}", path.display()))
 }
 

@@ -34,8 +34,9 @@ pub struct Status {
     pub has_previous: bool,
     /// The version of that binary. Release 0.3.0 sends none.
     pub previous_version: Option<String>,
-    /// The digests of the keys of the authorities that it trusts.
-    pub authorities: Vec<String>,
+    /// The digests of the keys of the CAs that it trusts.
+    #[serde(rename = "authorities")]
+    pub ca_bundle: Vec<String>,
     /// That of the first one in the machine's `ca.crt`, with which a master signs.
     pub signer: String,
 }
@@ -49,7 +50,7 @@ pub enum Change {
     RunPrevious,
     /// Restart with this content in `ca.crt`.
     Trust(String),
-    /// For a master: sign with this authority from now on, and replace all certificates of the machine.
+    /// For a master: sign with this CA from now on, and replace all certificates of the machine.
     SignWith(Credentials),
     /// For a node: ask a master for a new certificate.
     Renew,

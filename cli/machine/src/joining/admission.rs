@@ -17,7 +17,7 @@ use trireme_primitives::{
     member::MemberId,
 };
 use trireme_transport::{
-    certificates::{AlternativeName, Authority, Credentials, Subject, signers::check_server_names},
+    certificates::{AlternativeName, CertificateAuthority, Credentials, Subject, signers::check_server_names},
     identity::Identity,
 };
 
@@ -37,7 +37,7 @@ use crate::{
     control::client::MachineClient,
     control::messages::Pending,
     description::{Machine, Role},
-    https::{Answer, Refusal, answer, read_request},
+    https::{HandlerResult, Refusal, read_request, respond},
     imported,
     kubelet::is_of_kubelet,
     ranges::Ranges,
@@ -74,7 +74,7 @@ pub(super) async fn read_application(server: &JoinServer, body: Body) -> Result<
     Ok(application)
 }
 
-pub(super) async fn enter(State(server): Shared, Extension(caller): Caller, body: Body) -> Answer {
+pub(super) async fn enter(State(server): Shared, Extension(caller): Caller, body: Body) -> HandlerResult {
     let Application { machine, secret, second_address, binary, .. } = read_application(&server, body).await?;
     let store = server.consensus.as_ref();
     let name = &machine.name;
@@ -100,7 +100,7 @@ pub(super) async fn enter(State(server): Shared, Extension(caller): Caller, body
     let mut admission = admit(&server, &registration, known).await?;
     if registration.machine.role.has_master() {
         admission.master = Some(MasterGrant {
-            authority_key: files().read("ca")?.key,
+            ca_key: files().read("ca")?.key,
             names: CommonNames::of_this_master(&server.own.name)?,
             imported_keys: imported::read_keys()?,
         });
@@ -109,10 +109,10 @@ pub(super) async fn enter(State(server): Shared, Extension(caller): Caller, body
         pending::add(store, &registration.machine.name, &Pending::of_binary()).await?;
         admission.gets_other_binary = true;
     }
-    answer(&admission)
+    respond(&admission)
 }
 
-pub(super) async fn register(State(server): Shared, Extension(caller): Caller, body: Body) -> Answer {
+pub(super) async fn register(State(server): Shared, Extension(caller): Caller, body: Body) -> HandlerResult {
     let registration: Registration = read_request(body).await?;
     let Machine { name, role, .. } = &registration.machine;
     registration.machine.validate()?;
@@ -138,7 +138,7 @@ pub(super) async fn register(State(server): Shared, Extension(caller): Caller, b
             }
         }
     }
-    answer(&admit(&server, &registration, known).await?)
+    respond(&admit(&server, &registration, known).await?)
 }
 
 /// Makes the record match the registration. The caller has checked that the machine may be what it says.
@@ -171,7 +171,7 @@ async fn admit(server: &JoinServer, registration: &Registration, known: Option<R
         settings.node = of_cluster.node.clone();
     }
     Ok(Admission {
-        authorities: files().read("ca")?.certificate,
+        ca_bundle: files().read("ca")?.certificate,
         cluster_id: server.cluster_id.clone(),
         masters,
         shared_address: of_cluster.shared_address(),
@@ -263,21 +263,21 @@ async fn issue(server: &JoinServer, machine: &Machine, second_address: Option<Ip
         _ => Subject::node(&machine.name, addresses),
     };
     let _lock = files().lock()?;
-    Authority::load(Path::new(PKI))?.issue(&subject, api.lifetime(), SystemClock.now())
+    CertificateAuthority::load(Path::new(PKI))?.issue(&subject, api.lifetime(), SystemClock.now())
 }
 
-pub(super) async fn renew(State(server): Shared, body: Body) -> Answer {
+pub(super) async fn renew(State(server): Shared, body: Body) -> HandlerResult {
     let Renewal { proof, second_address } = read_request(body).await?;
     let machine = server.record_of(&proof).await?.machine;
     if machine.role == Role::Master {
         return Err(conflict(format!("{} has no node", machine.name)));
     }
     info!(name = machine.name, "renewing the certificate of a machine");
-    answer(&issue(&server, &machine, second_address).await?)
+    respond(&issue(&server, &machine, second_address).await?)
 }
 
 /// A new member is a learner. It asks for its vote itself, when it has caught up.
-pub(super) async fn change_membership(State(server): Shared, body: Body) -> Answer {
+pub(super) async fn change_membership(State(server): Shared, body: Body) -> HandlerResult {
     let MembershipChange { proof, wants_new_member } = read_request(body).await?;
     let machine = server.record_of(&proof).await?.machine;
     if wants_new_member && !machine.role.is_voter() {
@@ -285,22 +285,22 @@ pub(super) async fn change_membership(State(server): Shared, body: Body) -> Answ
     }
     server.remove_member(&machine.name).await?;
     if !wants_new_member {
-        return answer(&None::<MemberId>);
+        return respond(&None::<MemberId>);
     }
     // Random, so that no id is used twice.
     let id = MemberId(uuid::Uuid::new_v4().as_u64_pair().0);
     let member = Member::new(&machine.name, &machine.zone, machine.as_master().member().peer_address);
     server.consensus.add_learner(id, member).await?;
-    answer(&Some(id))
+    respond(&Some(id))
 }
 
 /// A machine that leaves needs a token to return, so it cannot get rid of the taints of its Node this way.
-pub(super) async fn leave(State(server): Shared, body: Body) -> Answer {
+pub(super) async fn leave(State(server): Shared, body: Body) -> HandlerResult {
     let Departure { machine, secret } = read_request(body).await?;
     let record = records::find(server.consensus.as_ref(), &machine.name).await?;
     if record.is_some_and(|record| record.has_secret(&secret)) {
         server.remove_member(&machine.name).await?;
         server.remove_machine(&machine.name, Requester::Machine).await?;
     }
-    answer(&())
+    respond(&())
 }

@@ -24,7 +24,7 @@ use trireme_transport::{
 
 use super::messages::{Admission, Departure, GREETING, Greeting, LEAVE, REGISTER, Registration};
 use crate::{
-    certificates::own_authorities,
+    certificates::own_ca_bundle,
     description::Description,
     https::{Refusal, Server},
     readiness::masters_of_node,
@@ -36,12 +36,12 @@ pub const CONTACTS_FILE: &str = "/etc/trireme/moved-masters";
 const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-/// The master at `address`, which must have a certificate of one of the `authorities`.
-pub fn master(address: SocketAddr, authorities: &str) -> Result<Server> {
-    Ok(Server::new(address, MASTER, Arc::new(tls::anonymous_client(authorities)?)))
+/// The master at `address`, which must have a certificate of one of the `ca_bundle`.
+pub fn master(address: SocketAddr, ca_bundle: &str) -> Result<Server> {
+    Ok(Server::new(address, MASTER, Arc::new(tls::anonymous_client(ca_bundle)?)))
 }
 
-/// Anybody on the way may have written this answer. It also arrives if the clock is so wrong that no certificate is valid.
+/// Anybody on the way may have written this response. It also arrives if the clock is so wrong that no certificate is valid.
 pub async fn unverified_greeting(address: SocketAddr) -> Result<Greeting> {
     match Server::new(address, MASTER, Arc::new(unverified_tls::client())).get(GREETING).await {
         Err(error) if Refusal::is_final(&error) => {
@@ -80,7 +80,7 @@ impl MastersClient {
         for master in masters_of_node().unwrap_or_default() {
             known.extend(lookup_host(master).await.into_iter().flatten());
         }
-        Ok(Self { addresses: Vec::new(), tls: Arc::new(tls::anonymous_client(&own_authorities()?)?) }.with(known))
+        Ok(Self { addresses: Vec::new(), tls: Arc::new(tls::anonymous_client(&own_ca_bundle()?)?) }.with(known))
     }
 
     /// The same client, which tries `addresses` after those that it has.
@@ -105,7 +105,7 @@ impl MastersClient {
         for address in &self.addresses {
             match Server::new(*address, MASTER, self.tls.clone()).post(path, request).await {
                 Err(error) if !Refusal::is_final(&error) => failures.push(format!("{error:#}")),
-                answer => return answer,
+                response => return response,
             }
         }
         failures.dedup();
@@ -118,7 +118,7 @@ impl MastersClient {
         loop {
             match self.post_once(path, request).await {
                 Err(error) if !Refusal::is_final(&error) && Instant::now() < deadline => sleep(RETRY_PAUSE).await,
-                answer => return answer,
+                response => return response,
             }
         }
     }
@@ -131,9 +131,9 @@ impl MastersClient {
             {
                 error
             }
-            answer => return answer,
+            response => return response,
         };
-        let own = ["peer", "node"].into_iter().find_map(|name| tls::client(&TlsPaths::in_folder(Path::new(PKI), name)).ok());
+        let own = ["peer", "node"].into_iter().find_map(|name| tls::client(&TlsPaths::in_dir(Path::new(PKI), name)).ok());
         let Some(tls) = own else { return Err(refusal) };
         Self { addresses: self.addresses.clone(), tls: Arc::new(tls) }.post_once(path, request).await.or(Err(refusal))
     }

@@ -36,7 +36,8 @@ pub const SIGNED_TOKENS: &str = "signed";
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Greeting {
     /// The content of `ca.crt`.
-    pub authorities: String,
+    #[serde(rename = "authorities")]
+    pub ca_bundle: String,
     pub cluster_id: String,
     pub masters: usize,
     pub now: Timestamp,
@@ -80,7 +81,8 @@ pub struct Registration {
 
 #[derive(Serialize, Deserialize)]
 pub struct Admission {
-    pub authorities: String,
+    #[serde(rename = "authorities")]
+    pub ca_bundle: String,
     pub cluster_id: String,
     /// In the order in which the machine's node should try them.
     pub masters: Vec<Master>,
@@ -102,7 +104,8 @@ pub struct Admission {
 /// With this, a master issues its own certificates.
 #[derive(Serialize, Deserialize)]
 pub struct MasterGrant {
-    pub authority_key: String,
+    #[serde(rename = "authority_key")]
+    pub ca_key: String,
     pub names: CommonNames,
     /// By name: the keys that the cluster has taken over from the one that it replaces.
     #[serde(default)]

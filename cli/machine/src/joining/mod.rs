@@ -1,9 +1,9 @@
 //! How machines enter a cluster, and keep their certificates current.
 //!
-//! A new machine has only a token. It fetches the authority's certificate without trusting the server, and compares it with the
-//! token's pin. Then it shows the token to a server with a certificate of that authority. It also sends a secret of its own, which
-//! the masters record with its name. With that secret it gets new certificates and reports changes, until an administrator removes the record,
-//! which also revokes the certificates that it has.
+//! A new machine has only a token. It fetches the CA's certificate without trusting the server, and compares it with the
+//! token's pin. Then it shows the token to a server with a certificate of that CA. It also sends a secret of its own, which
+//! the masters record with its name. With that secret it gets new certificates and reports changes, until an administrator
+//! removes the record, which also revokes the certificates that it has.
 
 mod admission;
 mod call_back;

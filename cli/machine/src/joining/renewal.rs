@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     certificates::files,
-    certificates::own_authorities,
+    certificates::own_ca_bundle,
     description::{Description, Role},
     settings::Chosen,
 };
@@ -45,8 +45,8 @@ async fn renew_if_due() -> Result<Duration> {
     let role = Description::load_existing()?.machine.role;
     let certificate = Certificate::parse(&files().read(certificate_name(role))?.certificate)?;
     let now = SystemClock.now();
-    // A certificate that expires with its authority cannot be extended.
-    let is_last = certificate.not_after >= Certificate::parse(&own_authorities()?)?.not_after;
+    // A certificate that expires with its CA cannot be extended.
+    let is_last = certificate.not_after >= Certificate::parse(&own_ca_bundle()?)?.not_after;
     if certificate.is_due(now) && !is_last {
         renew().await?;
         info!("renewed this machine's certificate");

@@ -28,7 +28,7 @@ use crate::{
     binary,
     certificates::files,
     control::messages::Pending,
-    https::{Answer, answer, only_administrators, read_request},
+    https::{HandlerResult, only_administrators, read_request, respond},
 };
 
 impl JoinServer {
@@ -54,9 +54,9 @@ impl JoinServer {
     }
 }
 
-async fn greet(State(server): Shared) -> Answer {
-    answer(&Greeting {
-        authorities: files().read("ca")?.certificate,
+async fn greet(State(server): Shared) -> HandlerResult {
+    respond(&Greeting {
+        ca_bundle: files().read("ca")?.certificate,
         cluster_id: server.cluster_id.clone(),
         masters: server.consensus.status().members.len(),
         now: SystemClock.now(),
@@ -64,7 +64,7 @@ async fn greet(State(server): Shared) -> Answer {
     })
 }
 
-async fn list(State(server): Shared) -> Answer {
+async fn list(State(server): Shared) -> HandlerResult {
     let store = server.consensus.as_ref();
     let records = records::all(store).await?;
     let mut pending = pending::all(store).await?;
@@ -73,32 +73,32 @@ async fn list(State(server): Shared) -> Answer {
         let tunnel_at = server.tunnels.has_node(&machine.name).then_some(server.own.address);
         listed.push(ListedMachine { tunnel_at, pending: pending.remove(&machine.name), machine });
     }
-    answer(&listed)
+    respond(&listed)
 }
 
-async fn forget(State(server): Shared, extract::Path(name): extract::Path<String>) -> Answer {
+async fn forget(State(server): Shared, extract::Path(name): extract::Path<String>) -> HandlerResult {
     server.remove_machine(&name, Requester::Administrator).await?;
-    answer(&())
+    respond(&())
 }
 
-async fn add_pending(State(server): Shared, extract::Path(name): extract::Path<String>, body: Body) -> Answer {
+async fn add_pending(State(server): Shared, extract::Path(name): extract::Path<String>, body: Body) -> HandlerResult {
     let missed: Pending = read_request(body).await?;
     pending::add(server.consensus.as_ref(), &name, &missed).await?;
-    answer(&())
+    respond(&())
 }
 
-async fn list_tokens(State(server): Shared) -> Answer {
-    answer(&token_records::valid(server.consensus.as_ref(), &files().read("ca")?, SystemClock.now()).await?)
+async fn list_tokens(State(server): Shared) -> HandlerResult {
+    respond(&token_records::valid(server.consensus.as_ref(), &files().read("ca")?, SystemClock.now()).await?)
 }
 
-async fn add_token(State(server): Shared, body: Body) -> Answer {
+async fn add_token(State(server): Shared, body: Body) -> HandlerResult {
     let record: TokenRecord = read_request(body).await?;
     token_records::add(server.consensus.as_ref(), &record).await?;
     info!(id = record.id(), role = ?record.role, "issued a join token");
-    answer(&())
+    respond(&())
 }
 
-async fn revoke_token(State(server): Shared, extract::Path(digest): extract::Path<String>) -> Answer {
+async fn revoke_token(State(server): Shared, extract::Path(digest): extract::Path<String>) -> HandlerResult {
     let store = server.consensus.as_ref();
     if digest == SIGNED_TOKENS {
         token_records::revoke_signed(store).await?;
@@ -106,5 +106,5 @@ async fn revoke_token(State(server): Shared, extract::Path(digest): extract::Pat
         token_records::revoke(store, &digest).await?;
     }
     info!(digest, "revoked a join token");
-    answer(&())
+    respond(&())
 }

@@ -1,5 +1,5 @@
-//! Finds out whether `trireme recover` has replaced this member's group. Two members of the old group that come back would otherwise
-//! form a quorum, and serve old objects to the same nodes.
+//! Finds out whether `trireme recover` has replaced this member's group. Two members of the old group that come back would
+//! otherwise form a quorum, and serve old objects to the same nodes.
 //!
 //! A recovered cluster has the id of its predecessor, with the time of the recovery after it.
 
@@ -17,10 +17,10 @@ use super::{
     messages::{GREETING, Greeting},
     server::serving_masters,
 };
-use crate::certificates::own_authorities;
+use crate::certificates::own_ca_bundle;
 
 const SEPARATOR: &str = "-r";
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -68,8 +68,8 @@ async fn find_among(masters: Vec<Master>, cluster_id: &str) -> Option<SocketAddr
 }
 
 async fn if_successor(api: SocketAddr, cluster_id: &str) -> Option<SocketAddr> {
-    let server = client::master(api, &own_authorities().ok()?).ok()?;
-    let greeting: Greeting = timeout(ANSWER_TIMEOUT, server.get(GREETING)).await.ok()?.ok()?;
+    let server = client::master(api, &own_ca_bundle().ok()?).ok()?;
+    let greeting: Greeting = timeout(RESPONSE_TIMEOUT, server.get(GREETING)).await.ok()?.ok()?;
     replaces(&greeting.cluster_id, cluster_id).then_some(api)
 }
 
@@ -94,7 +94,7 @@ pub(crate) async fn watch(consensus: &Consensus, cluster_id: &str, own: &Master)
 }
 
 async fn if_silent(consensus: &Consensus, listed: GroupMember) -> Option<Master> {
-    match timeout(ANSWER_TIMEOUT, consensus.peer_status(listed.member_id)).await {
+    match timeout(RESPONSE_TIMEOUT, consensus.peer_status(listed.member_id)).await {
         Ok(Ok(_)) => None,
         _ => Master::with_peer_address(&listed.member.name, &listed.member.address),
     }

@@ -15,7 +15,7 @@ use trireme_transport::certificates::{Certificate, Credentials};
 
 use crate::description::Role;
 
-/// 128 bits of the secret, and of the digest of the authority's key.
+/// 128 bits of the secret, and of the digest of the CA's key.
 const DIGITS: usize = 32;
 const ROLES: [(Role, &str); 2] = [(Role::Both, "master"), (Role::Node, "node")];
 
@@ -29,15 +29,15 @@ pub struct Token {
 }
 
 impl Token {
-    /// A token for masters also admits nodes. `authority` is the certificate of the cluster's CA.
-    pub fn generate(authority: &str, role: Role, expires_at: Timestamp) -> Result<Self> {
+    /// A token for masters also admits nodes. `ca` is the certificate of the cluster's CA.
+    pub fn generate(ca: &str, role: Role, expires_at: Timestamp) -> Result<Self> {
         let mut secret = [0; DIGITS / 2];
         SystemRandom::new().fill(&mut secret).map_err(|_| anyhow!("cannot get random numbers from the system"))?;
         Ok(Self {
             role: if role.has_master() { Role::Both } else { Role::Node },
             expires_at: Timestamp::from_second(expires_at.as_second())?,
             secret: hexadecimal(&secret),
-            pin: Certificate::parse(authority)?.key_digest[..DIGITS].to_owned(),
+            pin: Certificate::parse(ca)?.key_digest[..DIGITS].to_owned(),
         })
     }
 
@@ -51,9 +51,9 @@ impl Token {
         &self.pin
     }
 
-    /// Whether release 0.3.0 has issued this token with the key of `authority`.
-    pub fn is_signed_by(&self, authority: &Credentials) -> bool {
-        let key = hmac::Key::new(hmac::HMAC_SHA256, authority.key.as_bytes());
+    /// Whether release 0.3.0 has issued this token with the key of `ca`.
+    pub fn is_signed_by(&self, ca: &Credentials) -> bool {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, ca.key.as_bytes());
         let tag = hmac::sign(&key, format!("trireme join {} {}", self.role.has_master(), self.expires_at.as_second()).as_bytes());
         // The time that it takes to compare digests tells nothing about the signature.
         Sha256::digest(hexadecimal(&tag.as_ref()[..DIGITS / 2])) == Sha256::digest(&self.secret)
@@ -69,9 +69,9 @@ impl Token {
         Ok(())
     }
 
-    /// The certificate among `authorities`, PEM, that this token is for.
-    pub fn pinned(&self, authorities: &str) -> Option<Certificate> {
-        Certificate::parse_all(authorities).ok()?.into_iter().find(|authority| authority.key_digest.starts_with(&self.pin))
+    /// The certificate among `ca_bundle`, PEM, that this token is for.
+    pub fn pinned(&self, ca_bundle: &str) -> Option<Certificate> {
+        Certificate::parse_all(ca_bundle).ok()?.into_iter().find(|ca| ca.key_digest.starts_with(&self.pin))
     }
 }
 
@@ -101,7 +101,7 @@ impl FromStr for Token {
 
 #[cfg(test)]
 mod tests {
-    use trireme_transport::certificates::{Authority, KeyFolder};
+    use trireme_transport::certificates::{CertificateAuthority, KeyDir};
 
     use super::*;
 
@@ -109,15 +109,15 @@ mod tests {
         Timestamp::from_second(1_800_000_000 + seconds).unwrap()
     }
 
-    fn authority() -> Credentials {
-        let folder = tempfile::tempdir().unwrap();
-        Authority::open(folder.path(), at(0)).unwrap();
-        KeyFolder::new(folder.path()).read("ca").unwrap()
+    fn ca() -> Credentials {
+        let dir = tempfile::tempdir().unwrap();
+        CertificateAuthority::open(dir.path(), at(0)).unwrap();
+        KeyDir::new(dir.path()).read("ca").unwrap()
     }
 
     #[test]
-    fn only_the_pinned_authority_of_a_bundle_is_trusted() {
-        let [own, other] = [authority(), authority()];
+    fn only_the_pinned_ca_of_a_bundle_is_trusted() {
+        let [own, other] = [ca(), ca()];
         let token = Token::generate(&own.certificate, Role::Both, at(60)).unwrap();
         assert!(token.pinned(&other.certificate).is_none());
         assert_eq!(token.pinned(&[&*other.certificate, &own.certificate].concat()).unwrap().to_pem(), own.certificate);

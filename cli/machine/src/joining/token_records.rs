@@ -39,8 +39,8 @@ impl TokenRecord {
         self.digest.get(..ID_DIGITS).unwrap_or(&self.digest)
     }
 
-    fn is_valid(&self, authority: &Credentials, now: Timestamp) -> bool {
-        now < self.expires_at && Certificate::parse(&authority.certificate).is_ok_and(|it| it.key_digest.starts_with(&self.pin))
+    fn is_valid(&self, ca: &Credentials, now: Timestamp) -> bool {
+        now < self.expires_at && Certificate::parse(&ca.certificate).is_ok_and(|it| it.key_digest.starts_with(&self.pin))
     }
 }
 
@@ -60,10 +60,10 @@ pub async fn add(store: &dyn Store, record: &TokenRecord) -> Result<(), StoreErr
 }
 
 /// The oldest first.
-pub async fn valid(store: &dyn Store, authority: &Credentials, now: Timestamp) -> Result<Vec<TokenRecord>, StoreError> {
+pub async fn valid(store: &dyn Store, ca: &Credentials, now: Timestamp) -> Result<Vec<TokenRecord>, StoreError> {
     store.read_barrier().await?;
     let records = stored::list::<TokenRecord>(store, PREFIX).await?.into_iter().map(|(_, record)| record);
-    let mut valid: Vec<TokenRecord> = records.filter(|record| record.is_valid(authority, now)).collect();
+    let mut valid: Vec<TokenRecord> = records.filter(|record| record.is_valid(ca, now)).collect();
     valid.sort_by_key(|record| record.created_at);
     Ok(valid)
 }
@@ -77,20 +77,20 @@ pub async fn revoke_signed(store: &dyn Store) -> Result<(), StoreError> {
 }
 
 /// Whether this cluster has issued the token, and has not revoked it.
-pub async fn accepts(store: &dyn Store, token: &Token, authority: &Credentials, now: Timestamp) -> Result<bool, StoreError> {
+pub async fn accepts(store: &dyn Store, token: &Token, ca: &Credentials, now: Timestamp) -> Result<bool, StoreError> {
     store.read_barrier().await?;
-    if token.is_signed_by(authority) {
+    if token.is_signed_by(ca) {
         return Ok(stored::get::<bool>(store, SIGNED_REVOKED_KEY.to_owned()).await?.is_none());
     }
     let record = stored::get::<TokenRecord>(store, key(&token.digest())).await?;
-    Ok(record.is_some_and(|record| record.is_valid(authority, now)))
+    Ok(record.is_some_and(|record| record.is_valid(ca, now)))
 }
 
 #[cfg(test)]
 mod tests {
     use ring::hmac;
     use trireme_storage::local::LocalStore;
-    use trireme_transport::certificates::{Authority, KeyFolder};
+    use trireme_transport::certificates::{CertificateAuthority, KeyDir};
 
     use super::*;
 
@@ -98,14 +98,14 @@ mod tests {
         Timestamp::from_second(1_800_000_000 + seconds).unwrap()
     }
 
-    fn authority() -> Credentials {
-        let folder = tempfile::tempdir().unwrap();
-        Authority::open(folder.path(), at(0)).unwrap();
-        KeyFolder::new(folder.path()).read("ca").unwrap()
+    fn ca() -> Credentials {
+        let dir = tempfile::tempdir().unwrap();
+        CertificateAuthority::open(dir.path(), at(0)).unwrap();
+        KeyDir::new(dir.path()).read("ca").unwrap()
     }
 
-    async fn issue(store: &dyn Store, authority: &Credentials, now: i64) -> Token {
-        let token = Token::generate(&authority.certificate, Role::Node, at(now + 60)).unwrap();
+    async fn issue(store: &dyn Store, ca: &Credentials, now: i64) -> Token {
+        let token = Token::generate(&ca.certificate, Role::Node, at(now + 60)).unwrap();
         add(store, &TokenRecord::of(&token, at(now))).await.unwrap();
         token
     }
@@ -113,18 +113,17 @@ mod tests {
     #[tokio::test]
     async fn a_token_admits_its_role_to_its_cluster_until_it_expires_or_is_revoked() {
         let store = LocalStore::in_memory().unwrap();
-        let [own, rotated] = [authority(), authority()];
+        let [own, rotated] = [ca(), ca()];
         let [token, other] = [issue(&store, &own, 0).await, issue(&store, &own, 0).await];
         let text = token.to_string();
-        let is_accepted =
-            async |text: &str, authority, now| accepts(&store, &text.parse().unwrap(), authority, at(now)).await.unwrap();
+        let is_accepted = async |text: &str, ca, now| accepts(&store, &text.parse().unwrap(), ca, at(now)).await.unwrap();
 
         assert!(is_accepted(&format!(" {text}\r\n"), &own, 59).await);
         let later = text.replacen(&format!("{:x}", at(60).as_second()), &format!("{:x}", at(600).as_second()), 1);
-        for (text, authority, now) in
+        for (text, ca, now) in
             [(&*text, &own, 60), (&text, &rotated, 0), (&text.replace("node.", "master."), &own, 0), (&later, &own, 0)]
         {
-            assert!(!is_accepted(text, authority, now).await, "{text} at {now}");
+            assert!(!is_accepted(text, ca, now).await, "{text} at {now}");
         }
         assert!(token.check_admits(Role::Node, at(60)).unwrap_err().to_string().contains("expired"));
         assert!(token.check_admits(Role::Both, at(0)).unwrap_err().to_string().contains("only nodes"));
@@ -140,14 +139,14 @@ mod tests {
     #[tokio::test]
     async fn a_signed_token_of_the_last_release_works_until_such_tokens_are_revoked() {
         let store = LocalStore::in_memory().unwrap();
-        let own = authority();
+        let own = ca();
         let expiry = at(60).as_second();
         let tag =
             hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, own.key.as_bytes()), format!("trireme join false {expiry}").as_bytes());
         let signature: String = tag.as_ref()[..16].iter().map(|byte| format!("{byte:02x}")).collect();
         let token: Token = format!("node.{expiry:x}.{signature}.{}", "0".repeat(32)).parse().unwrap();
         assert!(accepts(&store, &token, &own, at(0)).await.unwrap());
-        assert!(!accepts(&store, &token, &authority(), at(0)).await.unwrap());
+        assert!(!accepts(&store, &token, &ca(), at(0)).await.unwrap());
         revoke_signed(&store).await.unwrap();
         assert!(!accepts(&store, &token, &own, at(0)).await.unwrap());
     }

@@ -31,7 +31,7 @@ use super::{
     server::{Shared, unknown_machine},
 };
 use crate::{
-    https::{Answer, Refusal, Server},
+    https::{HandlerResult, Refusal, Server},
     known_masters,
 };
 
@@ -41,7 +41,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 fn upgrade<Serving: Future<Output = ()> + Send>(
     request: Request,
     serve: impl FnOnce(Tunnel) -> Serving + Send + 'static,
-) -> Answer {
+) -> HandlerResult {
     if !asks_for(request.headers(), PROTOCOL) {
         return Err(Refusal::new(StatusCode::BAD_REQUEST, format!("expected an upgrade to {PROTOCOL}")));
     }
@@ -55,7 +55,11 @@ fn upgrade<Serving: Future<Output = ()> + Send>(
 }
 
 /// Takes an idle connection of the node that owns the certificate.
-pub(super) async fn accept(State(server): Shared, Extension(caller): Extension<Option<Identity>>, request: Request) -> Answer {
+pub(super) async fn accept(
+    State(server): Shared,
+    Extension(caller): Extension<Option<Identity>>,
+    request: Request,
+) -> HandlerResult {
     let node = caller
         .filter(|caller| caller.is_in(NODES))
         .and_then(|caller| caller.user.strip_prefix("system:node:").map(str::to_owned));
@@ -69,7 +73,7 @@ pub(super) async fn connect_administrator(
     State(server): Shared,
     extract::Path(name): extract::Path<String>,
     request: Request,
-) -> Answer {
+) -> HandlerResult {
     let node = match server.tunnels.open(&name).await {
         Some(tunnel) => Either::Left(tunnel),
         None => {

@@ -1,8 +1,8 @@
 //! Lets a member of the Raft group change its address, even if the group has no quorum without it.
 //!
-//! The group must agree on a new address, but its leader needs to reach the member first. So a member that has moved announces its
-//! address to the others, which dial that one for a while. This is safe, because members know each other by their ids and data
-//! directories, and never by their addresses.
+//! The group must agree on a new address, but its leader needs to reach the member first. So a member that has moved announces
+//! its address to the others, which dial that one for a while. This is safe, because members know each other by their ids and
+//! data directories, and never by their addresses.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -32,7 +32,7 @@ use trireme_transport::{
 };
 
 use crate::{
-    https::{Answer, Refusal, Server, answer, read_request},
+    https::{HandlerResult, Refusal, Server, read_request, respond},
     joining::{
         client::{self, CONTACTS_FILE},
         messages::{MOVED, MemberAddress},
@@ -83,7 +83,7 @@ async fn hear(
     State((moved, own)): State<(Arc<MovedMembers>, MemberAddress)>,
     Extension(caller): Extension<Option<Identity>>,
     body: Body,
-) -> Answer {
+) -> HandlerResult {
     if !caller.is_some_and(|caller| caller.is_in(PEERS)) {
         return Err(Refusal::new(
             StatusCode::FORBIDDEN,
@@ -91,7 +91,7 @@ async fn hear(
         ));
     }
     moved.hear(read_request(body).await?);
-    answer(&[vec![own], moved.current()].concat())
+    respond(&[vec![own], moved.current()].concat())
 }
 
 /// Returns when a quorum has this member's current address.
@@ -158,6 +158,6 @@ async fn announce(moved: &MovedMembers, own: MemberAddress, others: &BTreeSet<(S
 }
 
 async fn send(address: SocketAddr, name: &str, own: &MemberAddress) -> Result<Vec<MemberAddress>> {
-    let tls = Arc::new(tls::client(&TlsPaths::in_folder(Path::new(PKI), "peer"))?);
+    let tls = Arc::new(tls::client(&TlsPaths::in_dir(Path::new(PKI), "peer"))?);
     timeout(ANNOUNCEMENT_TIMEOUT, Server::new(address, name, tls).post(MOVED, own)).await?
 }

@@ -25,13 +25,13 @@ use trireme_transport::{
 };
 
 use crate::{
-    https::{Answer, Refusal, answer},
+    https::{HandlerResult, Refusal, respond},
     readiness::READY,
 };
 
 /// Serves `routes` until `shutdown`.
 pub async fn serve(listener: Listener, routes: Router, consensus: Arc<Consensus>, shutdown: &CancellationToken) -> Result<()> {
-    let paths = TlsPaths::in_folder(Path::new(PKI), "peer");
+    let paths = TlsPaths::in_dir(Path::new(PKI), "peer");
     let certificate = LiveCertificate::load(&paths)?;
     let mut tls = certificate.server(ClientCertificates::Optional)?;
     tls.alpn_protocols = vec![b"http/1.1".to_vec()];
@@ -54,11 +54,11 @@ async fn serve_connection(stream: TcpConnection, peer: SocketAddr, tls: Arc<Serv
     }
 }
 
-async fn check_ready(State(consensus): State<Arc<Consensus>>) -> Answer {
+async fn check_ready(State(consensus): State<Arc<Consensus>>) -> HandlerResult {
     let own = consensus.member_id();
     if !consensus.status().members.iter().any(|member| member.member_id == own && member.voter) {
         return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "it has not caught up yet"));
     }
     consensus.read_barrier().await?;
-    answer(&())
+    respond(&())
 }

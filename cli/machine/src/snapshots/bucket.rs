@@ -1,4 +1,4 @@
-//! A folder in a bucket of an S3-compatible store.
+//! A directory in a bucket of an S3-compatible store.
 
 use std::{
     path::{Path, PathBuf},
@@ -19,7 +19,7 @@ use crate::environment;
 const SIGNATURE_LIFETIME: Duration = Duration::from_secs(900);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3600);
-const UPLOAD_PIECE_BYTES: usize = 256 << 10;
+const UPLOAD_CHUNK_BYTES: usize = 256 << 10;
 
 /// Stores without regions expect this one.
 const DEFAULT_REGION: &str = "us-east-1";
@@ -51,10 +51,10 @@ impl Bucket {
         let endpoint: Url =
             endpoint.parse().context("--snapshot-s3-endpoint must be a URL such as https://s3.eu-west-1.amazonaws.com")?;
         let region = region.unwrap_or_else(|| DEFAULT_REGION.to_owned());
-        let (name, folder) = path.split_once('/').unwrap_or((path, ""));
+        let (name, dir) = path.split_once('/').unwrap_or((path, ""));
         let is_name = !name.is_empty() && name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-._".contains(letter));
         ensure!(is_name, "{name:?} is not the name of a bucket; expected s3://BUCKET/FOLDER");
-        let prefix = folder.split('/').filter(|part| !part.is_empty()).map(|part| format!("{part}/")).collect();
+        let prefix = dir.split('/').filter(|part| !part.is_empty()).map(|part| format!("{part}/")).collect();
         let bucket = rusty_s3::Bucket::new(endpoint, UrlStyle::Path, name.to_owned(), region);
         let bucket = bucket.context("the endpoint must be a URL such as https://s3.eu-west-1.amazonaws.com")?;
         let tls = tls::client(tls::server_verifier(Roots::of_machine())).with_no_client_auth();
@@ -89,7 +89,8 @@ impl Bucket {
             }
             let text = self.send(self.client.get(action.sign(SIGNATURE_LIFETIME))).await?;
             let page = ListObjectsV2::parse_response(&text).context("cannot parse the bucket listing")?;
-            // Stores percent-encode the keys in different ways. The names of snapshots have no character that any of them changes.
+            // Stores percent-encode the keys in different ways. The names of snapshots have no character that any of them
+            // changes.
             names.extend(page.contents.iter().filter_map(|object| own_name(&object.key, &self.prefix)));
             next_page = page.next_continuation_token;
             if next_page.is_none() {
@@ -102,7 +103,7 @@ impl Bucket {
         let file = tokio::fs::File::open(path).await.with_context(|| format!("cannot read {}", path.display()))?;
         let length = file.metadata().await?.len();
         let url = self.bucket.put_object(Some(&self.credentials()?), &format!("{}{name}", self.prefix)).sign(SIGNATURE_LIFETIME);
-        let body = Body::wrap_stream(ReaderStream::with_capacity(file, UPLOAD_PIECE_BYTES));
+        let body = Body::wrap_stream(ReaderStream::with_capacity(file, UPLOAD_CHUNK_BYTES));
         self.send(self.client.put(url).header(CONTENT_LENGTH, length).timeout(TRANSFER_TIMEOUT).body(body)).await.map(drop)
     }
 
@@ -111,8 +112,8 @@ impl Bucket {
         let mut response = self.start(self.client.get(url).timeout(TRANSFER_TIMEOUT)).await?;
         let cannot_write = || format!("cannot write {}", target.display());
         let mut file = tokio::fs::File::create(target).await.with_context(cannot_write)?;
-        while let Some(piece) = response.chunk().await.map_err(reqwest::Error::without_url).context("the download broke")? {
-            file.write_all(&piece).await.with_context(cannot_write)?;
+        while let Some(chunk) = response.chunk().await.map_err(reqwest::Error::without_url).context("the download broke")? {
+            file.write_all(&chunk).await.with_context(cannot_write)?;
         }
         file.flush().await.with_context(cannot_write)
     }
@@ -127,7 +128,7 @@ impl Bucket {
         Ok(self.start(request).await?.text().await.map_err(reqwest::Error::without_url)?)
     }
 
-    /// Errors have neither the URL nor the whole answer, because both hold the signature.
+    /// Errors have neither the URL nor the whole response, because both hold the signature.
     async fn start(&self, request: RequestBuilder) -> Result<Response> {
         let base = self.bucket.base_url();
         let response =
@@ -142,7 +143,7 @@ impl Bucket {
     }
 }
 
-/// The name of an object that is directly in the folder `prefix`.
+/// The name of an object that is directly in the directory `prefix`.
 fn own_name(encoded_key: &str, prefix: &str) -> Option<String> {
     let key = encoded_key.replace("%2F", "/");
     let is_direct = key.matches('/').count() == prefix.matches('/').count();
@@ -186,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_in_deeper_folders_are_not_ours() {
+    fn objects_in_deeper_directories_are_not_ours() {
         assert_eq!(own_name("my+backups%2Ftrireme-1", "my backups/").as_deref(), Some("trireme-1"));
         assert_eq!(own_name("trireme-1", "").as_deref(), Some("trireme-1"));
         assert_eq!(own_name("trireme-old/trireme-1", ""), None);

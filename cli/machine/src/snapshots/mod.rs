@@ -3,9 +3,9 @@
 //! The names of the saved ones say when the next is due, so neither a restart nor an election changes the schedule.
 
 mod bucket;
+mod location;
 mod names;
 mod occasional;
-mod place;
 mod source;
 
 use std::{
@@ -28,7 +28,7 @@ use trireme_primitives::clock::{Clock, SystemClock};
 use trireme_storage::store::Store;
 
 use self::names::Saved;
-pub use self::{bucket::S3Settings, place::Place};
+pub use self::{bucket::S3Settings, location::SnapshotLocation};
 pub(crate) use self::{
     names::Occasion,
     occasional::{own_files, save_from_cluster, save_state},
@@ -62,7 +62,7 @@ impl Metrics {
 }
 
 pub struct Schedule {
-    pub place: Place,
+    pub place: SnapshotLocation,
     pub interval: SignedDuration,
     /// At least 1.
     pub keep: usize,
@@ -75,14 +75,14 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Runs until it is dropped. Each master fills its own folder, and only the leader fills a bucket.
+    /// Runs until it is dropped. Each master fills its own directory, and only the leader fills a bucket.
     pub async fn run(self, consensus: Arc<Consensus>) {
         let retry_pause = RETRY_PAUSE.min(self.interval.unsigned_abs());
         loop {
             let leadership = consensus.leadership_now();
             let pause = if leadership.leader.is_none() {
                 ELECTION_PAUSE
-            } else if matches!(self.place, Place::Bucket(_)) && leadership.leading().is_none() {
+            } else if matches!(self.place, SnapshotLocation::Bucket(_)) && leadership.leading().is_none() {
                 retry_pause
             } else {
                 self.save_if_due(&consensus).await.unwrap_or_else(|error| {
@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn retention_sees_only_the_scheduled_snapshots_of_its_cluster() {
         let schedule = Schedule {
-            place: Place::Folder(PathBuf::new()),
+            place: SnapshotLocation::Directory(PathBuf::new()),
             interval: SignedDuration::from_hours(1),
             keep: 1,
             cluster_id: "prod-r5".to_owned(),

@@ -13,21 +13,21 @@ use trireme_admin::{
 use trireme_primitives::clock::{Clock, SystemClock};
 use trireme_storage::{portable::Description, state_machine::StateMachine};
 use trireme_system::spawn_blocking;
-use trireme_transport::certificates::create_private_folder;
+use trireme_transport::certificates::create_private_dir;
 
 use super::names::{Occasion, Saved};
 use crate::{
     joining::succession::origin,
     services::remove,
-    settings::{self, SNAPSHOT_FOLDER},
+    settings::{self, SNAPSHOT_DIR},
 };
 
 /// How many snapshots of each occasion stay.
 const KEPT: usize = 3;
 
 fn new_file(occasion: Occasion, cluster_id: &str) -> Result<PathBuf> {
-    create_private_folder(Path::new(SNAPSHOT_FOLDER))?;
-    Ok(Path::new(SNAPSHOT_FOLDER).join(occasion.file_name(cluster_id, SystemClock.now())))
+    create_private_dir(Path::new(SNAPSHOT_DIR))?;
+    Ok(Path::new(SNAPSHOT_DIR).join(occasion.file_name(cluster_id, SystemClock.now())))
 }
 
 /// Saves the state of a master that is stopped.
@@ -58,12 +58,12 @@ pub fn own_files() -> Vec<PathBuf> {
 
 fn deletable() -> Vec<Saved> {
     let Ok(cluster_id) = settings::own_cluster_id() else { return Vec::new() };
-    let entries = fs::read_dir(SNAPSHOT_FOLDER).into_iter().flatten().flatten();
+    let entries = fs::read_dir(SNAPSHOT_DIR).into_iter().flatten().flatten();
     let mut saved = Saved::among(entries.map(|entry| entry.file_name().to_string_lossy().into_owned()));
     saved.retain(|saved| saved.occasion != Occasion::Final && origin(&saved.cluster_id) == origin(&cluster_id));
     saved
 }
 
 fn path_of(saved: &Saved) -> PathBuf {
-    Path::new(SNAPSHOT_FOLDER).join(&saved.name)
+    Path::new(SNAPSHOT_DIR).join(&saved.name)
 }

@@ -4,16 +4,16 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use trireme_output::say;
-use trireme_transport::certificates::create_private_folder;
+use trireme_transport::certificates::create_private_dir;
 
 use super::{
     bucket::{Bucket, S3Settings},
+    location::{S3_SCHEME, SnapshotLocation},
     names::{Occasion, Saved},
-    place::{Place, S3_SCHEME},
 };
 use crate::{
     joining::succession::origin,
-    settings::{self, Chosen, SNAPSHOT_FOLDER},
+    settings::{self, Chosen, SNAPSHOT_DIR},
 };
 
 /// In place of a file: the newest scheduled snapshot.
@@ -43,9 +43,9 @@ impl Sources {
         let cluster_id = settings::own_cluster_id()?;
         let scheduled = self.scheduled.as_deref().map(|place| place.trim_end_matches('/'));
         let mut found = Vec::new();
-        for place in scheduled.filter(|place| *place != SNAPSHOT_FOLDER).into_iter().chain([SNAPSHOT_FOLDER]) {
+        for place in scheduled.filter(|place| *place != SNAPSHOT_DIR).into_iter().chain([SNAPSHOT_DIR]) {
             let s3 = if place.starts_with(S3_SCHEME) { self.s3.clone() } else { S3Settings::default() };
-            for saved in Saved::among(Place::parse(place, s3)?.list().await?) {
+            for saved in Saved::among(SnapshotLocation::parse(place, s3)?.list().await?) {
                 let location = format!("{place}/{}", saved.name);
                 found.push((saved, location));
             }
@@ -61,7 +61,7 @@ impl Sources {
         let Some(object) = location.to_str().and_then(|text| text.strip_prefix(S3_SCHEME)) else { return Ok(location) };
         let (prefix, name) = object.rsplit_once('/').context("expected s3://BUCKET/PREFIX/NAME; --list shows the snapshots")?;
         say!("Downloading {}.", location.display());
-        create_private_folder(download.parent().unwrap_or(download))?;
+        create_private_dir(download.parent().unwrap_or(download))?;
         Bucket::new(prefix, self.s3.clone())?.get(name, download).await?;
         Ok(download.to_owned())
     }

@@ -1,8 +1,8 @@
 //! The way back: writes the objects of a store as an etcd database, from which kube-apiserver serves them.
 //!
 //! Writing through etcd's API would start the revisions at 1, and clients that have seen higher resource versions would hang. So
-//! this writes etcd's file. Each object keeps its resource version, and the history ends well above the highest one. The values are
-//! JSON, which kube-apiserver reads as well as protobuf.
+//! this writes etcd's file. Each object keeps its resource version, and the history ends well above the highest one. The values
+//! are JSON, which kube-apiserver reads as well as protobuf.
 
 mod bolt;
 
@@ -20,7 +20,7 @@ use sha2::{Digest, Sha256};
 use trireme_apiserver::{Encryption, stored};
 use trireme_etcd::proto::mvccpb::KeyValue;
 use trireme_storage::{model::KeyRange, rows::Row, state_machine::StateMachine};
-use trireme_transport::certificates::{create_private_folder, partial};
+use trireme_transport::certificates::{create_private_dir, partial};
 
 use self::bolt::{BoltWriter, Pair};
 use crate::REVISION_GAP;
@@ -55,14 +55,14 @@ struct Lease {
 }
 
 #[derive(Clone, Debug)]
-pub enum Target {
+pub enum ExportTarget {
     /// A directory in which etcd starts as a new cluster.
     DataDir(PathBuf),
     /// A file for `etcdutl snapshot restore`.
     Snapshot(PathBuf),
 }
 
-impl Target {
+impl ExportTarget {
     /// Fails if writing would replace or mix with other data.
     pub fn check_is_free(&self) -> Result<()> {
         match self {
@@ -77,24 +77,24 @@ impl Target {
 }
 
 /// Returns the number of objects. The target appears only when it is complete. Blocks.
-pub fn export(state: &StateMachine, encryption: &Encryption, target: &Target) -> Result<usize> {
+pub fn export(state: &StateMachine, encryption: &Encryption, target: &ExportTarget) -> Result<usize> {
     target.check_is_free()?;
     let objects = read_objects(state, encryption)?;
     let count = objects.len();
     let last_revision = (state.revision().0 + REVISION_GAP).cast_signed();
     let (complete, database) = match target {
-        Target::DataDir(directory) => {
+        ExportTarget::DataDir(directory) => {
             let member = directory.join("member");
-            create_private_folder(directory)?;
-            create_private_folder(&partial(&member).join("snap"))?;
+            create_private_dir(directory)?;
+            create_private_dir(&partial(&member).join("snap"))?;
             (member.clone(), partial(&member).join("snap/db"))
         }
-        Target::Snapshot(file) => (file.clone(), partial(file)),
+        ExportTarget::Snapshot(file) => (file.clone(), partial(file)),
     };
     let writing = || {
         let mut file = File::options().read(true).write(true).create(true).truncate(true).mode(0o600).open(&database)?;
         write_database(&file, objects, last_revision)?;
-        if matches!(target, Target::Snapshot(_)) {
+        if matches!(target, ExportTarget::Snapshot(_)) {
             append_digest(&mut file)?;
         }
         file.sync_all()?;

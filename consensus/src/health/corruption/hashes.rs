@@ -11,11 +11,11 @@ use crate::{
     health::corruption::alarm::CorruptionRecord,
     member::Member,
     raft::{records, wire::proto},
-    transport::{Addressee, Lane},
+    transport::{Addressee, TrafficClass},
 };
 
 /// How long another member may take to answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How many revisions one request may ask for.
 const MAX_REVISIONS: usize = 16;
 
@@ -86,7 +86,7 @@ impl StateHashes {
 
     /// The hashes of another member.
     pub async fn fetch(&self, member: Addressee<'_>, revisions: &[Revision]) -> Result<HashReport, ConsensusError> {
-        let mut client = self.context.channels.client(member, Lane::Control);
+        let mut client = self.context.channels.client(member, TrafficClass::Control);
         let request = proto::HashesRequest { revisions: revisions.iter().map(|revision| revision.0).collect() };
         let response = client.hashes(request).await;
         Ok(response.map_err(|status| ConsensusError::Unreachable(status.to_string()))?.into_inner().into())
@@ -95,7 +95,7 @@ impl StateHashes {
     /// The hashes of those of `others` that answer in time.
     pub async fn fetch_all(&self, others: &BTreeMap<MemberId, Member>, revisions: &[Revision]) -> BTreeMap<MemberId, HashReport> {
         let fetching = others.iter().map(|(id, member)| async move {
-            let fetched = tokio::time::timeout(ANSWER_TIMEOUT, self.fetch(Addressee::new(*id, member), revisions)).await;
+            let fetched = tokio::time::timeout(RESPONSE_TIMEOUT, self.fetch(Addressee::new(*id, member), revisions)).await;
             Some((*id, fetched.ok()?.ok()?))
         });
         futures::future::join_all(fetching).await.into_iter().flatten().collect()
@@ -105,7 +105,7 @@ impl StateHashes {
     pub async fn check_not_corrupt(&self, id: MemberId) -> Result<(), ConsensusError> {
         let (_, others) = self.context.voters_and_others();
         let Some(member) = others.get(&id) else { return Ok(()) };
-        let fetched = tokio::time::timeout(ANSWER_TIMEOUT, self.fetch(Addressee::new(id, member), &[])).await;
+        let fetched = tokio::time::timeout(RESPONSE_TIMEOUT, self.fetch(Addressee::new(id, member), &[])).await;
         if matches!(fetched, Ok(Ok(HashReport { diverged: true, .. }))) {
             return Err(ConsensusError::RefusedByLeader(format!("the data of {id} have diverged from the group's")));
         }

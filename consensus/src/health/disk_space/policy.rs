@@ -130,14 +130,14 @@ mod tests {
 
     #[test]
     fn commands_that_free_space_are_accepted_while_there_is_a_little() {
-        let answer = |own, policy: WritePolicy, effect| match policy.refuse(own, effect) {
+        let response = |own, policy: WritePolicy, effect| match policy.refuse(own, effect) {
             None => "accepted",
             Some(ProposalOutcome::NoSpace) => "no space",
             Some(ProposalOutcome::Refused(_)) => "elsewhere",
             Some(other) => panic!("{other:?}"),
         };
         for (own, policy, expected) in [
-            // The answers to a command that consumes space, one that frees it, and a compaction.
+            // The responses to a command that consumes space, one that frees it, and a compaction.
             (Enough, WritePolicy::Accept, ["accepted", "accepted", "accepted"]),
             (Low, WritePolicy::Accept, ["elsewhere", "accepted", "accepted"]),
             (Low, WritePolicy::HandOver, ["elsewhere", "accepted", "accepted"]),
@@ -147,9 +147,9 @@ mod tests {
             (Exhausted, WritePolicy::RefuseConsuming, ["no space", "no space", "accepted"]),
             (Enough, WritePolicy::RefuseAll, ["no space", "no space", "no space"]),
         ] {
-            let answers =
-                [SpaceEffect::Consumes, SpaceEffect::Frees, SpaceEffect::Compacts].map(|effect| answer(own, policy, effect));
-            assert_eq!(answers, expected, "{own:?} {policy:?}");
+            let responses =
+                [SpaceEffect::Consumes, SpaceEffect::Frees, SpaceEffect::Compacts].map(|effect| response(own, policy, effect));
+            assert_eq!(responses, expected, "{own:?} {policy:?}");
         }
     }
 

@@ -41,9 +41,9 @@ async fn a_change_is_finished_when_its_caller_no_longer_waits() {
     let removed = group.others(leader)[0];
     let before = group.cluster.members[&leader].status().last_log;
     let (links, others) = (group.cluster.links.clone(), group.others(leader));
-    // The leader receives no answers from then on, so the first step cannot end before the caller is gone.
-    let drop_answers = move || others.iter().for_each(|other| links.hold(leader, *other, Way::Back));
-    let change = group.arm_action(leader, "membership/change/before", drop_answers);
+    // The leader receives no responses from then on, so the first step cannot end before the caller is gone.
+    let drop_responses = move || others.iter().for_each(|other| links.hold(leader, *other, Way::Back));
+    let change = group.arm_action(leader, "membership/change/before", drop_responses);
     let calling = group.on(leader, move |member| async move {
         let proposed = async {
             change.wait("the change").await;

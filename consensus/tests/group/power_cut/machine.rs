@@ -18,7 +18,7 @@ use trireme_storage::{
     log::{LogBounds, RaftLog},
 };
 
-use crate::cluster::{Cluster, Disk, PATIENCE, eventually, id, test_timing};
+use crate::cluster::{Cluster, Disk, WAIT_TIMEOUT, eventually, id, test_timing};
 
 /// Every start of a member gets another owner for its fail points.
 static NEXT_OWNER: AtomicU64 = AtomicU64::new(1);
@@ -46,7 +46,7 @@ pub struct FailPointReached(oneshot::Receiver<()>);
 impl FailPointReached {
     /// Repeats `trigger` until the fail point is reached. Returns whether it was in time.
     pub async fn trigger(&mut self, trigger: impl AsyncFn()) -> bool {
-        let deadline = tokio::time::Instant::now() + PATIENCE / 2;
+        let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT / 2;
         while tokio::time::Instant::now() < deadline {
             trigger().await;
             if let Ok(reached) = tokio::time::timeout(Duration::from_millis(500), &mut self.0).await {
@@ -59,8 +59,8 @@ impl FailPointReached {
 
     /// Waits until the fail point is reached.
     pub async fn wait(self, point: &str) {
-        let reached = tokio::time::timeout(PATIENCE, self.0).await;
-        assert!(matches!(reached, Ok(Ok(()))), "{point} was not reached within {PATIENCE:?}");
+        let reached = tokio::time::timeout(WAIT_TIMEOUT, self.0).await;
+        assert!(matches!(reached, Ok(Ok(()))), "{point} was not reached within {WAIT_TIMEOUT:?}");
     }
 }
 
@@ -137,7 +137,7 @@ impl PoweredGroup {
 
     /// Waits until a member has started.
     pub async fn wait_started(&mut self, member_id: MemberId, started: Starting) {
-        let member = tokio::time::timeout(PATIENCE, started).await.unwrap().unwrap();
+        let member = tokio::time::timeout(WAIT_TIMEOUT, started).await.unwrap().unwrap();
         self.cluster.members.insert(member_id, member.unwrap());
     }
 
@@ -185,7 +185,7 @@ impl PoweredGroup {
         let runtime = machine.runtime.take().unwrap();
         if let Some(member) = self.cluster.members.remove(&member_id) {
             // Its tasks may have failed in any order. They only must end.
-            let _ = tokio::time::timeout(PATIENCE, runtime.spawn(async move { member.stop().await })).await;
+            let _ = tokio::time::timeout(WAIT_TIMEOUT, runtime.spawn(async move { member.stop().await })).await;
         }
         runtime.shutdown_background();
     }

@@ -1,7 +1,7 @@
 //! A member loses power at each fail point, and with it its unsynced data. No acknowledged write may be lost.
 //!
 //! `jepsen/` kills real processes at the same points. There the operating system keeps unsynced writes; here they are lost.
-//! Points inside RocksDB's folder exist only there.
+//! Points inside RocksDB's directory exist only there.
 
 mod changes;
 mod machine;
@@ -113,7 +113,7 @@ impl Crashes {
         *self.members.lock().unwrap() = self.group.cluster.members.clone();
     }
 
-    /// Compares the members with each other and with the answers to the writers.
+    /// Compares the members with each other and with the responses to the writers.
     async fn check(&self, point: &str, writers: Writers) {
         writers.check(&self.group.cluster.members).await;
         let (revision, _) = converge(&self.group.cluster).await;
@@ -190,7 +190,7 @@ async fn power_loss_during_a_compaction_leaves_a_readable_history() {
     for (point, by) in points(Trigger::Compaction) {
         let compact = async |crashes: &Crashes, leader: MemberId, _: MemberId| {
             let revision = crashes.group.cluster.members[&leader].revision();
-            // The answer may never come.
+            // The response may never come.
             let _ = crashes.group.on(leader, |member| async move { member.compact(revision).await }).await;
         };
         crashes.crash(point, by, compact).await;
@@ -198,7 +198,7 @@ async fn power_loss_during_a_compaction_leaves_a_readable_history() {
         for (member_id, member) in members {
             let from = member.compacted_revision();
             let mut watch = member.watch(from.next()).await.unwrap();
-            let first = tokio::time::timeout(crate::cluster::PATIENCE, watch.next()).await.unwrap();
+            let first = tokio::time::timeout(crate::cluster::WAIT_TIMEOUT, watch.next()).await.unwrap();
             assert_eq!(first.unwrap().revision, from.next(), "{member_id} after {point}");
         }
     }
@@ -212,7 +212,7 @@ async fn power_loss_during_a_vote_or_a_transfer_leaves_one_leader() {
         let elect = async |crashes: &Crashes, leader: MemberId, victim: MemberId| {
             let other = crashes.group.others(leader).into_iter().find(|one| *one != victim).unwrap();
             let target = if role == Role::Leader { victim } else { other };
-            // The answer may never come.
+            // The response may never come.
             let _ = crashes.group.on(leader, |member| async move { member.transfer_leadership(target).await }).await;
         };
         // The victim is still a follower when the election starts.
@@ -220,7 +220,7 @@ async fn power_loss_during_a_vote_or_a_transfer_leaves_one_leader() {
     }
     for (point, by) in points(Trigger::LeadershipTransfer) {
         let hand_over = async |crashes: &Crashes, leader: MemberId, follower: MemberId| {
-            // The answer may never come.
+            // The response may never come.
             let _ = crashes.group.on(leader, |member| async move { member.transfer_leadership(follower).await }).await;
         };
         crashes.crash(point, by, hand_over).await;
@@ -253,7 +253,7 @@ async fn power_loss_during_a_membership_change_leaves_one_membership() {
         let add = async |crashes: &Crashes, leader: MemberId, _: MemberId| {
             // No process listens there.
             let member = Member::new("", "", format!("127.0.0.1:{number}"));
-            // The answer may never come.
+            // The response may never come.
             let _ = crashes.group.on(leader, move |leader| async move { leader.add_learner(learner, member).await }).await;
         };
         crashes.crash(point, by, add).await;

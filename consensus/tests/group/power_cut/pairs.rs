@@ -19,7 +19,7 @@ use trireme_storage::{
 
 use crate::cluster::eventually;
 
-/// The answer to a write.
+/// The response to a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WriteResult {
     Acknowledged(Revision),

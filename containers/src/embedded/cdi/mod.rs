@@ -22,17 +22,17 @@ const MAX_FILE_BYTES: u64 = 4 << 20;
 /// How many conflicts and broken files an error names.
 const MAX_CAUSES: usize = 3;
 
-/// The folders of specs. A later one overrides an earlier one. The last is the node's own, for nodes that share a machine.
-pub fn folders(data_dir: &Path) -> [PathBuf; 3] {
+/// The directories of specs. A later one overrides an earlier one. The last is the node's own, for nodes that share a machine.
+pub fn dirs(data_dir: &Path) -> [PathBuf; 3] {
     ["/etc/cdi".into(), "/var/run/cdi".into(), data_dir.join("cdi")]
 }
 
 /// Adds the edits of the named devices. The errors start as those of containerd do.
-pub fn add_devices(edits: &mut DeviceEdits, folders: &[PathBuf], names: &[String]) -> Result<(), String> {
+pub fn add_devices(edits: &mut DeviceEdits, dirs: &[PathBuf], names: &[String]) -> Result<(), String> {
     if names.is_empty() {
         return Ok(());
     }
-    Catalog::read(folders, names).add_to(edits, names).map_err(|cause| format!("CDI device injection failed: {cause}"))
+    Catalog::read(dirs, names).add_to(edits, names).map_err(|cause| format!("CDI device injection failed: {cause}"))
 }
 
 /// The specs that may have the wanted devices.
@@ -46,22 +46,22 @@ struct Catalog {
 
 #[derive(Clone, Copy)]
 struct Definition {
-    /// The position of the spec's folder.
+    /// The position of the spec's directory.
     priority: usize,
     /// The position in [`Catalog::specs`].
     spec: usize,
     /// The position in the spec.
     device: usize,
-    /// Another spec of the same folder that has a device of this name. Then neither counts.
+    /// Another spec of the same directory that has a device of this name. Then neither counts.
     rival: Option<usize>,
 }
 
 impl Catalog {
-    fn read(folders: &[PathBuf], names: &[String]) -> Catalog {
+    fn read(dirs: &[PathBuf], names: &[String]) -> Catalog {
         let vendors: BTreeSet<&str> = names.iter().filter_map(|name| name.split('/').next()).collect();
         let mut catalog = Catalog::default();
-        for (priority, folder) in folders.iter().enumerate() {
-            for path in spec_files(folder) {
+        for (priority, dir) in dirs.iter().enumerate() {
+            for path in spec_files(dir) {
                 match read_spec(&path, &vendors) {
                     Ok(Some(spec)) => catalog.insert(priority, path, spec),
                     Ok(None) => {}
@@ -117,9 +117,9 @@ impl Catalog {
     }
 }
 
-/// In the order of their names. A missing folder has none.
-fn spec_files(folder: &Path) -> BTreeSet<PathBuf> {
-    let paths = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+/// In the order of their names. A missing directory has none.
+fn spec_files(dir: &Path) -> BTreeSet<PathBuf> {
+    let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     paths.filter(|path| path.extension().is_some_and(|ending| ending == "json" || ending == "yaml") && path.is_file()).collect()
 }
 

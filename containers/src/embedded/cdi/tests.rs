@@ -11,10 +11,10 @@ fn with_variable(device: &str, variable: &str) -> String {
     spec(json!([{ "name": device, "containerEdits": { "env": [variable] } }]))
 }
 
-/// The files are in the folders `low` and `high`.
+/// The files are in the directories `low` and `high`.
 fn resolve(files: &[(&str, String)], devices: &[&str]) -> Result<DeviceEdits, String> {
     let root = tempfile::tempdir().unwrap();
-    let folders = ["missing", "low", "high"].map(|name| root.path().join(name));
+    let dirs = ["missing", "low", "high"].map(|name| root.path().join(name));
     for (name, text) in files {
         let path = root.path().join(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -22,7 +22,7 @@ fn resolve(files: &[(&str, String)], devices: &[&str]) -> Result<DeviceEdits, St
     }
     let names: Vec<String> = devices.iter().map(|device| format!("vendor.com/gpu={device}")).collect();
     let mut edits = DeviceEdits::default();
-    add_devices(&mut edits, &folders, &names).map_err(|error| error.replace(&format!("{}/", root.path().display()), ""))?;
+    add_devices(&mut edits, &dirs, &names).map_err(|error| error.replace(&format!("{}/", root.path().display()), ""))?;
     Ok(edits)
 }
 
@@ -47,7 +47,7 @@ fn the_edits_of_a_spec_come_once_and_before_those_of_its_devices() {
 }
 
 #[test]
-fn a_later_folder_wins_and_files_of_one_folder_conflict() {
+fn a_later_directory_wins_and_files_of_one_directory_conflict() {
     let mut files = vec![("low/a.json", with_variable("0", "FROM=a")), ("low/b.json", with_variable("0", "FROM=b"))];
     assert_eq!(
         resolve(&files, &["0"]).unwrap_err(),

@@ -63,7 +63,7 @@ pub fn compile(allowed: &[&Permission]) -> Vec<Instruction> {
     for permission in allowed {
         program.extend(allow(permission));
     }
-    program.extend(answer(0));
+    program.extend(return_value(0));
     program
 }
 
@@ -75,7 +75,7 @@ fn allow(permission: &Permission) -> Vec<Instruction> {
     for (register, wanted) in [(KIND, kind), (MAJOR, permission.major), (MINOR, permission.minor)] {
         block.extend(wanted.map(|wanted| with_value(JUMP_IF_DIFFERENT, register, wanted)));
     }
-    let accept = answer(1);
+    let accept = return_value(1);
     for (check, skipped) in block.iter_mut().rev().zip(accept.len() as i16..) {
         check.offset = skipped;
     }
@@ -83,7 +83,7 @@ fn allow(permission: &Permission) -> Vec<Instruction> {
     block
 }
 
-fn answer(result: i32) -> [Instruction; 2] {
+fn return_value(result: i32) -> [Instruction; 2] {
     [with_value(SET, RESULT, result), with_value(EXIT, 0, 0)]
 }
 

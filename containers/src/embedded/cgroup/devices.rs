@@ -38,13 +38,13 @@ pub fn restrict_devices(path: &Path, rules: &[DeviceRule]) -> io::Result<()> {
     }
     let allowed: Vec<&Permission> = rules.iter().filter(|rule| rule.allow).map(|rule| &rule.permission).collect();
     if let Some(hierarchy) = v1_hierarchy() {
-        let folder = hierarchy.folder(path);
-        fs::write(folder.join("devices.deny"), "a")?;
-        return allowed.iter().try_for_each(|permission| fs::write(folder.join("devices.allow"), permission.to_string()));
+        let dir = hierarchy.dir(path);
+        fs::write(dir.join("devices.deny"), "a")?;
+        return allowed.iter().try_for_each(|permission| fs::write(dir.join("devices.allow"), permission.to_string()));
     }
     let program = load(&allowed)?;
     for hierarchy in hierarchies()? {
-        kernel::attach_device_program(File::open(hierarchy.folder(path))?.as_fd(), program.as_fd())?;
+        kernel::attach_device_program(File::open(hierarchy.dir(path))?.as_fd(), program.as_fd())?;
     }
     Ok(())
 }

@@ -24,7 +24,7 @@ pub struct Hierarchy {
 }
 
 impl Hierarchy {
-    pub fn folder(&self, cgroup: &Path) -> PathBuf {
+    pub fn dir(&self, cgroup: &Path) -> PathBuf {
         self.mount_point.join(cgroup.strip_prefix("/").unwrap_or(cgroup))
     }
 
@@ -34,7 +34,7 @@ impl Hierarchy {
 
     /// Creates the cgroup and those above it, ready to take a process.
     pub fn create(&self, cgroup: &Path) -> io::Result<()> {
-        fs::create_dir_all(self.folder(cgroup))?;
+        fs::create_dir_all(self.dir(cgroup))?;
         let mut parent = self.mount_point.clone();
         for part in cgroup.strip_prefix("/").unwrap_or(cgroup).components() {
             let child = parent.join(part);
@@ -51,14 +51,14 @@ impl Hierarchy {
     pub fn enter(&self, cgroup: &Path) -> io::Result<()> {
         // A thread that moves itself takes no lock of the whole machine.
         let file = if self.version == Version::V2 { "cgroup.procs" } else { "tasks" };
-        fs::write(self.folder(cgroup).join(file), "0")
+        fs::write(self.dir(cgroup).join(file), "0")
     }
 }
 
 /// Gives the cgroup's children its controllers. Where the kernel refuses one, the children lack its files.
-fn enable_controllers(folder: &Path) -> io::Result<()> {
-    let available = fs::read_to_string(folder.join("cgroup.controllers"))?;
-    let file = folder.join("cgroup.subtree_control");
+fn enable_controllers(dir: &Path) -> io::Result<()> {
+    let available = fs::read_to_string(dir.join("cgroup.controllers"))?;
+    let file = dir.join("cgroup.subtree_control");
     let enabled = fs::read_to_string(&file)?;
     for controller in available.split_whitespace().filter(|name| V2_CONTROLLERS.contains(name)) {
         if !enabled.split_whitespace().any(|name| name == controller) {

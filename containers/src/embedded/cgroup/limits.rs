@@ -41,7 +41,7 @@ impl Limit {
 pub fn set_limit(path: &Path, limit: Limit) -> io::Result<()> {
     for hierarchy in hierarchies()? {
         let Some((file, text)) = limit_file(&hierarchy.version, limit) else { continue };
-        let file = hierarchy.folder(path).join(file);
+        let file = hierarchy.dir(path).join(file);
         if !file.exists() {
             hierarchy.create(path)?;
         }
@@ -84,8 +84,8 @@ pub fn change_container_limit(path: &Path, limit: Limit) -> io::Result<bool> {
 
 fn change_in(hierarchy: &Hierarchy, path: &Path, limit: Limit) -> io::Result<bool> {
     let Some((file, text)) = limit_file(&hierarchy.version, limit) else { return Ok(false) };
-    let folder = hierarchy.folder(path);
-    let write = |file: &str| write_if_exists(&folder.join(file), &text);
+    let dir = hierarchy.dir(path);
+    let write = |file: &str| write_if_exists(&dir.join(file), &text);
     if !matches!(limit, Limit::MemoryBytes(_)) {
         return write(&file);
     }
@@ -180,16 +180,16 @@ mod tests {
     #[test]
     fn on_cgroup_v2_only_existing_limits_of_a_container_are_changed() {
         let root = tempfile::tempdir().unwrap();
-        let folder = root.path().join("c");
-        fs::create_dir(&folder).unwrap();
+        let dir = root.path().join("c");
+        fs::create_dir(&dir).unwrap();
         let hierarchy = Hierarchy { mount_point: root.path().to_owned(), version: Version::V2 };
         for (limit, file, expected) in [(Limit::MemoryBytes(7), "memory.max", "7"), (Limit::CpuQuotaUs(9), "cpu.max", "9 100000")]
         {
-            fs::write(folder.join(file), "max").unwrap();
+            fs::write(dir.join(file), "max").unwrap();
             assert!(change_in(&hierarchy, Path::new("/c"), limit).unwrap());
             assert!(!change_in(&hierarchy, Path::new("/gone"), limit).unwrap());
-            assert_eq!(fs::read_to_string(folder.join(file)).unwrap(), expected);
+            assert_eq!(fs::read_to_string(dir.join(file)).unwrap(), expected);
         }
-        assert_eq!([root.path(), &folder].map(|folder| fs::read_dir(folder).unwrap().count()), [1, 2]);
+        assert_eq!([root.path(), &dir].map(|dir| fs::read_dir(dir).unwrap().count()), [1, 2]);
     }
 }

@@ -34,9 +34,9 @@ pub fn create(path: &Path) -> io::Result<()> {
     hierarchies()?.iter().try_for_each(|hierarchy| hierarchy.create(path))
 }
 
-/// The name of each v1 hierarchy's mount point, with the cgroup's folder in it.
-pub fn v1_folders(path: &Path) -> io::Result<Vec<(String, PathBuf)>> {
-    let named = |hierarchy: &Hierarchy| Some((hierarchy.mount_point.file_name()?.to_str()?.to_owned(), hierarchy.folder(path)));
+/// The name of each v1 hierarchy's mount point, with the cgroup's directory in it.
+pub fn v1_dirs(path: &Path) -> io::Result<Vec<(String, PathBuf)>> {
+    let named = |hierarchy: &Hierarchy| Some((hierarchy.mount_point.file_name()?.to_str()?.to_owned(), hierarchy.dir(path)));
     Ok(hierarchies()?.iter().filter(|hierarchy| hierarchy.version != Version::V2).filter_map(named).collect())
 }
 
@@ -68,11 +68,11 @@ pub fn enter_where_possible(path: &Path) -> io::Result<()> {
 
 /// Kills every process in the cgroup and below it, in all hierarchies, and waits until none is left.
 pub fn kill_all(path: &Path) -> io::Result<()> {
-    let folders = existing_folders(path)?;
+    let dirs = existing_dirs(path)?;
     for _ in 0..KILL_ATTEMPTS {
         let mut found = false;
-        for folder in &folders {
-            found |= kill_tree(folder)?;
+        for dir in &dirs {
+            found |= kill_tree(dir)?;
         }
         if !found {
             return Ok(());
@@ -84,16 +84,16 @@ pub fn kill_all(path: &Path) -> io::Result<()> {
 
 /// Removes the cgroup and those below it from all hierarchies. No process may be left in them.
 pub fn remove(path: &Path) -> io::Result<()> {
-    for folder in existing_folders(path)? {
-        remove_tree(&folder)?;
+    for dir in existing_dirs(path)? {
+        remove_tree(&dir)?;
     }
     Ok(())
 }
 
 /// Removes the cgroup from each hierarchy in which it exists and is empty.
 pub fn remove_if_empty(path: &Path) -> io::Result<()> {
-    for folder in existing_folders(path)? {
-        drop(fs::remove_dir(folder));
+    for dir in existing_dirs(path)? {
+        drop(fs::remove_dir(dir));
     }
     Ok(())
 }
@@ -107,25 +107,25 @@ pub fn count_oom_kills(path: &Path) -> u64 {
             Version::V1(_) => return None,
             Version::V2 => "memory.events",
         };
-        let text = fs::read_to_string(hierarchy.folder(path).join(file)).ok()?;
+        let text = fs::read_to_string(hierarchy.dir(path).join(file)).ok()?;
         text.lines().find_map(|line| line.strip_prefix("oom_kill ")?.trim().parse::<u64>().ok())
     };
     hierarchies.iter().filter_map(count).max().unwrap_or(0)
 }
 
-fn existing_folders(path: &Path) -> io::Result<Vec<PathBuf>> {
+fn existing_dirs(path: &Path) -> io::Result<Vec<PathBuf>> {
     assert!(path.components().count() > 1, "the root cgroup is never killed or removed");
-    let folders = hierarchies()?.iter().map(|hierarchy| hierarchy.folder(path));
-    Ok(folders.filter(|folder| folder.is_dir()).collect())
+    let dirs = hierarchies()?.iter().map(|hierarchy| hierarchy.dir(path));
+    Ok(dirs.filter(|dir| dir.is_dir()).collect())
 }
 
 /// Sends SIGKILL to every process in the tree. Returns whether it found one.
-fn kill_tree(folder: &Path) -> io::Result<bool> {
+fn kill_tree(dir: &Path) -> io::Result<bool> {
     let mut found = false;
-    for child in children(folder)? {
+    for child in children(dir)? {
         found |= kill_tree(&child)?;
     }
-    let processes = match fs::read_to_string(folder.join("cgroup.procs")) {
+    let processes = match fs::read_to_string(dir.join("cgroup.procs")) {
         Ok(processes) => processes,
         Err(error) if is_gone(&error) => return Ok(found),
         Err(error) => return Err(error),
@@ -140,13 +140,13 @@ fn kill_tree(folder: &Path) -> io::Result<bool> {
     Ok(found)
 }
 
-fn remove_tree(folder: &Path) -> io::Result<()> {
-    for child in children(folder)? {
+fn remove_tree(dir: &Path) -> io::Result<()> {
+    for child in children(dir)? {
         remove_tree(&child)?;
     }
     let mut attempts = 0;
     loop {
-        match fs::remove_dir(folder) {
+        match fs::remove_dir(dir) {
             Ok(()) => return Ok(()),
             Err(error) if is_gone(&error) => return Ok(()),
             Err(error) if error.raw_os_error() == Some(Errno::EBUSY as i32) && attempts < REMOVE_ATTEMPTS => attempts += 1,
@@ -156,20 +156,20 @@ fn remove_tree(folder: &Path) -> io::Result<()> {
     }
 }
 
-fn children(folder: &Path) -> io::Result<Vec<PathBuf>> {
-    let list = match fs::read_dir(folder) {
+fn children(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let list = match fs::read_dir(dir) {
         Ok(list) => list,
         Err(error) if is_gone(&error) => return Ok(Vec::new()),
         Err(error) => return Err(error),
     };
-    let mut folders = Vec::new();
+    let mut dirs = Vec::new();
     for entry in list {
         let entry = entry?;
         if entry.file_type()?.is_dir() {
-            folders.push(entry.path());
+            dirs.push(entry.path());
         }
     }
-    Ok(folders)
+    Ok(dirs)
 }
 
 fn is_gone(error: &io::Error) -> bool {

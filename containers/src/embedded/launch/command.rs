@@ -15,11 +15,11 @@ use seccompiler::BpfProgram;
 
 use super::{
     config::{Configuration, Process},
-    rights,
+    privileges,
 };
 use crate::embedded::{
     child::Report,
-    failure::{Failure, Step, describe},
+    failure::{Failure, FailureContext, describe},
     seccomp, signals,
 };
 
@@ -48,10 +48,10 @@ impl<'a> Command<'a> {
         })
     }
 
-    /// Gives up the process's rights and executes the command. If the kernel refuses the program, the reason goes to the
+    /// Gives up the process's privileges and executes the command. If the kernel refuses the program, the reason goes to the
     /// container's log, as in runc.
     pub fn execute(&self, report: &mut Report) -> Result<(), Failure> {
-        rights::reduce(self.process, !self.filters.is_empty())?;
+        privileges::reduce(self.process, !self.filters.is_empty())?;
         let program = find_program(self.process)?;
         let path = CString::new(program.as_os_str().as_bytes()).step("name the program")?;
         signals::restore().step("reset the signals")?;
@@ -83,8 +83,8 @@ fn find_program(process: &Process) -> Result<PathBuf, String> {
     }
     let search = process.env.iter().find_map(|variable| variable.strip_prefix("PATH=")).unwrap_or_default();
     let mut refused = None;
-    for folder in search.split(':').filter(|folder| !folder.is_empty()) {
-        let path = Path::new(folder).join(name);
+    for dir in search.split(':').filter(|dir| !dir.is_empty()) {
+        let path = Path::new(dir).join(name);
         match check(&path) {
             Ok(()) => return Ok(path),
             Err(Errno::ENOENT | Errno::ENOTDIR | Errno::EISDIR) => {}

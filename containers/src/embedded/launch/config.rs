@@ -10,7 +10,7 @@ use crate::embedded::{cgroup::DeviceRule, edits::Hook};
 #[derive(Debug, Deserialize)]
 pub struct Configuration {
     pub process: Process,
-    pub root: RootFolder,
+    pub root: RootDir,
     pub mounts: Vec<Mount>,
     #[serde(default)]
     pub hooks: Hooks,
@@ -52,7 +52,7 @@ pub struct Capabilities {
 }
 
 #[derive(Debug, Deserialize)]
-pub struct RootFolder {
+pub struct RootDir {
     pub readonly: bool,
 }
 

@@ -11,7 +11,7 @@ use nix::{
 
 use super::config::{Configuration, Device};
 use crate::embedded::{
-    failure::{Failure, Step},
+    failure::{Failure, FailureContext},
     in_root::{Kind, Root},
 };
 
@@ -33,7 +33,7 @@ pub fn is_a_volume(configuration: &Configuration) -> bool {
 }
 
 pub fn create(configuration: &Configuration, root: &Root) -> Result<(), Failure> {
-    let has_own_folder = !is_a_volume(configuration);
+    let has_own_dir = !is_a_volume(configuration);
     let usual = USUAL.map(|(name, major, minor)| Device {
         path: Path::new("/dev").join(name),
         kind: 'c',
@@ -44,14 +44,14 @@ pub fn create(configuration: &Configuration, root: &Root) -> Result<(), Failure>
         gid: 0,
     });
     for device in configuration.linux.devices.iter().chain(&usual) {
-        if has_own_folder || !device.path.starts_with("/dev") {
+        if has_own_dir || !device.path.starts_with("/dev") {
             create_node(configuration, root, device).step(format_args!("create the device {:?}", device.path))?;
         }
     }
-    if has_own_folder {
-        let folder = root.find(Path::new("/dev")).step("open /dev")?;
+    if has_own_dir {
+        let dir = root.find(Path::new("/dev")).step("open /dev")?;
         for (name, target) in LINKS {
-            match symlinkat(target, &folder, name) {
+            match symlinkat(target, &dir, name) {
                 Err(Errno::EEXIST) => {}
                 linked => linked.step(format_args!("create the link /dev/{name}"))?,
             }
@@ -62,10 +62,10 @@ pub fn create(configuration: &Configuration, root: &Root) -> Result<(), Failure>
 
 fn create_node(configuration: &Configuration, root: &Root, device: &Device) -> io::Result<()> {
     let (parent, name) = device.path.parent().zip(device.path.file_name()).ok_or(Errno::EINVAL)?;
-    let folder = root.create(parent, Kind::Folder)?;
+    let dir = root.create(parent, Kind::Directory)?;
     let kind = if device.kind == 'b' { SFlag::S_IFBLK } else { SFlag::S_IFCHR };
     let mask = umask(Mode::empty());
-    let made = mknodat(&folder, name, kind, Mode::from_bits_truncate(device.file_mode), makedev(device.major, device.minor));
+    let made = mknodat(&dir, name, kind, Mode::from_bits_truncate(device.file_mode), makedev(device.major, device.minor));
     umask(mask);
     match made {
         Err(Errno::EEXIST) => return Ok(()),
@@ -73,5 +73,5 @@ fn create_node(configuration: &Configuration, root: &Root, device: &Device) -> i
     }
     let user = Uid::from_raw(configuration.id_on_machine(device.uid));
     let group = Gid::from_raw(configuration.id_on_machine(device.gid));
-    Ok(fchownat(&folder, name, Some(user), Some(group), AtFlags::AT_SYMLINK_NOFOLLOW)?)
+    Ok(fchownat(&dir, name, Some(user), Some(group), AtFlags::AT_SYMLINK_NOFOLLOW)?)
 }

@@ -1,5 +1,5 @@
-//! Runs the `createContainer` hooks of the runtime specification: programs of the machine, in the container's namespaces, after its
-//! mounts are made and before its root is entered.
+//! Runs the `createContainer` hooks of the runtime specification: programs of the machine, in the container's namespaces, after
+//! its mounts are made and before its root is entered.
 
 use std::{
     io::{self, PipeReader, Read, Write},
@@ -15,10 +15,10 @@ use trireme_primitives::clock::{Clock, SystemClock};
 
 use crate::embedded::{
     edits::Hook,
-    failure::{Failure, Step},
-    handlers::PROGRAM_FOLDERS,
+    failure::{Failure, FailureContext},
+    handlers::PROGRAM_DIRS,
     signals,
-    state::ContainerFolder,
+    state::ContainerDir,
 };
 
 /// For a hook that names no limit. Less than the shim waits for a start, so that the error names the hook.
@@ -27,7 +27,7 @@ const DEFAULT_TIMEOUT_SECONDS: u32 = 60;
 const OUTPUT_BYTES: usize = 1024;
 const EXIT_CHECK_MS: u8 = 2;
 
-pub fn run_all(hooks: &[Hook], bundle: &ContainerFolder) -> Result<(), Failure> {
+pub fn run_all(hooks: &[Hook], bundle: &ContainerDir) -> Result<(), Failure> {
     // Hooks find the container's root through `config.json` in the bundle.
     let id = bundle.0.file_name().unwrap_or_default().to_string_lossy();
     let state = json!({ "ociVersion": "1.0.2", "id": id, "status": "creating", "pid": std::process::id(), "bundle": bundle.0 });
@@ -49,7 +49,7 @@ fn run(hook: &Hook, state: &str, root: &Path) -> io::Result<()> {
         command.arg0(name).args(arguments);
     }
     // Never the container's variables: `LD_PRELOAD` would load the image's code (CVE-2025-23266).
-    command.env_clear().env("PATH", PROGRAM_FOLDERS).envs(hook.env.iter().filter_map(|variable| variable.split_once('=')));
+    command.env_clear().env("PATH", PROGRAM_DIRS).envs(hook.env.iter().filter_map(|variable| variable.split_once('=')));
     command.current_dir(root).stdin(input).stdout(output_writer.try_clone()?).stderr(output_writer);
     let mut child = signals::restore_in(&mut command).spawn()?;
     let seconds = hook.timeout.filter(|seconds| *seconds > 0).unwrap_or(DEFAULT_TIMEOUT_SECONDS);

@@ -1,14 +1,14 @@
 //! The built-in way to start a container or a command from its OCI configuration: a child of the shim enters the cgroup and the
-//! namespaces, builds the root, gives up its rights and executes the command.
+//! namespaces, builds the root, gives up its privileges and executes the command.
 //!
-//! **Invariant:** nothing of the image runs or is loaded before the command is executed. So no function of the C library that reads
-//! `/etc/nsswitch.conf` may be called here.
+//! **Invariant:** nothing of the image runs or is loaded before the command is executed. So no function of the C library that
+//! reads `/etc/nsswitch.conf` may be called here.
 
 mod command;
 pub mod config;
 mod devices;
 mod hooks;
-mod rights;
+mod privileges;
 mod root;
 mod streams;
 
@@ -31,15 +31,15 @@ use self::{
 use super::{
     cgroup,
     child::{self, Report},
-    failure::{Failure, Step},
+    failure::{Failure, FailureContext},
     file_owner::creating_files_as,
     in_root::{Kind, Root},
     kernel,
-    state::ContainerFolder,
+    state::ContainerDir,
 };
 
 /// Starts the first process of a container. Its root is mounted in the bundle, and its cgroup exists.
-pub fn start(configuration: &Configuration, bundle: &ContainerFolder, streams: InnerStreams) -> Result<Pid, Failure> {
+pub fn start(configuration: &Configuration, bundle: &ContainerDir, streams: InnerStreams) -> Result<Pid, Failure> {
     let command = Command::new(configuration)?;
     let namespaces = &configuration.linux.namespaces;
     let existing = |kind: NamespaceKind| {
@@ -63,7 +63,7 @@ pub fn start(configuration: &Configuration, bundle: &ContainerFolder, streams: I
         let root = creating_files_as(owner, || {
             let root = root::build(configuration, &bundle.root())?;
             let directory = &configuration.process.cwd;
-            root.create(directory, Kind::Folder).step(format_args!("create the working directory {directory:?}"))?;
+            root.create(directory, Kind::Directory).step(format_args!("create the working directory {directory:?}"))?;
             streams.connect(configuration, &root, streams::Console::Mount)?;
             Ok(root)
         })?;
@@ -132,7 +132,8 @@ fn open_namespace(path: &Path) -> Result<File, Failure> {
     File::open(path).step(format_args!("open the namespace {}", path.display()))
 }
 
-/// Writes to `/proc`, so it must come before the container's root is entered: a container can mount anything over its own `/proc`.
+/// Writes to `/proc`, so it must come before the container's root is entered: a container can mount anything over its own
+/// `/proc`.
 fn prepare_process(configuration: &Configuration) -> Result<(), Failure> {
     fs::write("/proc/self/oom_score_adj", configuration.process.oom_score_adj.to_string()).step("set the out-of-memory score")?;
     setsid().step("start a session")?;

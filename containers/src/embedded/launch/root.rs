@@ -17,7 +17,7 @@ use super::{
 use crate::{
     embedded::{
         cgroup,
-        failure::{Failure, Step},
+        failure::{Failure, FailureContext},
         in_root::{Kind, Root},
         mount::{self, Options},
     },
@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// Makes all mounts and devices of the configuration.
-pub fn build(configuration: &Configuration, folder: &Path) -> Result<Root, Failure> {
+pub fn build(configuration: &Configuration, dir: &Path) -> Result<Root, Failure> {
     // The sources are copied first: a copy shares its later mounts with the node only as long as its source does.
     let mut trees = Vec::new();
     for wanted in &configuration.mounts {
@@ -34,7 +34,7 @@ pub fn build(configuration: &Configuration, folder: &Path) -> Result<Root, Failu
         trees.push(tree.transpose().step(describe(wanted))?);
     }
     mount::change(Path::new("/"), MsFlags::MS_REC | MsFlags::MS_SLAVE).step("separate the container's mounts")?;
-    let root = Root::new(folder).step("open the container's root")?;
+    let root = Root::new(dir).step("open the container's root")?;
     for (wanted, tree) in configuration.mounts.iter().zip(trees) {
         let options = Options::parse(&wanted.options);
         let mounted = match tree {
@@ -57,7 +57,7 @@ pub fn seal_and_enter(configuration: &Configuration, root: Root) -> Result<(), F
     let null = mount::open_path(Path::new("/dev/null")).step("open /dev/null")?;
     for path in &configuration.linux.masked_paths {
         let mask = |target: &OwnedFd| match Kind::of(target)? {
-            Kind::Folder => mount::new_file_system("tmpfs", target, MsFlags::MS_RDONLY, ""),
+            Kind::Directory => mount::new_file_system("tmpfs", target, MsFlags::MS_RDONLY, ""),
             Kind::File => mount::bind(&null, target, MsFlags::empty()),
         };
         if_exists(&root, path, mask).step(format_args!("hide {path:?}"))?;
@@ -94,8 +94,8 @@ fn mount_point(root: &Root, path: &Path, kind: Kind) -> io::Result<OwnedFd> {
         return Err(io::Error::other("nothing can be mounted over the container's root"));
     }
     match (kind, Kind::of(&target)?) {
-        (Kind::File, Kind::Folder) => Err(io::Error::other("not a directory: a file cannot be mounted over a directory")),
-        (Kind::Folder, Kind::File) => Err(io::Error::other("not a directory: a directory cannot be mounted over a file")),
+        (Kind::File, Kind::Directory) => Err(io::Error::other("not a directory: a file cannot be mounted over a directory")),
+        (Kind::Directory, Kind::File) => Err(io::Error::other("not a directory: a directory cannot be mounted over a file")),
         _ => Ok(target),
     }
 }
@@ -107,7 +107,7 @@ fn attach_tree(root: &Root, tree: &OwnedFd, destination: &Path, options: &Option
 }
 
 fn mount_file_system(configuration: &Configuration, root: &Root, wanted: &Mount, options: &Options) -> io::Result<()> {
-    let target = mount_point(root, &wanted.destination, Kind::Folder)?;
+    let target = mount_point(root, &wanted.destination, Kind::Directory)?;
     // A volume could redirect a link later, and the paths that are hidden would no longer be the real ones (CVE-2019-19921).
     let has_masks = wanted.kind == "proc" || wanted.kind == "sysfs";
     if has_masks && root.open(&wanted.destination, OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_DIRECTORY).is_err() {
@@ -123,7 +123,7 @@ fn mount_file_system(configuration: &Configuration, root: &Root, wanted: &Mount,
 
 /// Shows the container its own cgroups. Java, Go and others size their heaps and thread pools by them.
 fn mount_cgroups(configuration: &Configuration, root: &Root, destination: &Path, flags: MsFlags) -> io::Result<()> {
-    let target = mount_point(root, destination, Kind::Folder)?;
+    let target = mount_point(root, destination, Kind::Directory)?;
     if configuration.has_namespace(NamespaceKind::Cgroup) {
         return mount::new_file_system("cgroup2", &target, flags, "");
     }
@@ -135,8 +135,8 @@ fn mount_cgroups(configuration: &Configuration, root: &Root, destination: &Path,
     mount::new_file_system("tmpfs", &target, flags - MsFlags::MS_RDONLY, "mode=755")?;
     let hierarchies = root.find(destination)?;
     // A program that found the v2 hierarchy of a hybrid machine would look for its limits there.
-    for (name, own) in cgroup::v1_folders(&configuration.linux.cgroups_path)? {
-        mount::bind(&mount::open_path(&own)?, &root.create(&destination.join(&name), Kind::Folder)?, flags)?;
+    for (name, own) in cgroup::v1_dirs(&configuration.linux.cgroups_path)? {
+        mount::bind(&mount::open_path(&own)?, &root.create(&destination.join(&name), Kind::Directory)?, flags)?;
         // A hierarchy `cpu,cpuacct` is also found as `cpu`.
         for controller in name.split(',').filter(|controller| *controller != name) {
             symlinkat(name.as_str(), &hierarchies, controller)?;

@@ -24,7 +24,7 @@ use rustix::{
 
 use super::{config::Configuration, devices};
 use crate::embedded::{
-    failure::{Failure, Step},
+    failure::{Failure, FailureContext},
     in_root::{Kind, Root},
     mount,
 };

@@ -13,7 +13,7 @@ const ALLOWED: [&str; 12] = [
      fsync ftruncate ftruncate64 ioctl lseek _llseek open openat openat2 pipe pipe2 pread64 preadv preadv2 pwrite64 pwritev \
      pwritev2 read readahead readv sendfile sendfile64 splice sync sync_file_range syncfs tee truncate truncate64 vmsplice \
      write writev",
-    // Folders, names and attributes of files.
+    // Directories, names and attributes of files.
     "access cachestat chdir chmod chown chown32 faccessat faccessat2 fchdir fchmod fchmodat fchmodat2 fchown fchown32 fchownat \
      fgetxattr flistxattr fremovexattr fsetxattr fstat fstat64 fstatat64 fstatfs fstatfs64 futimesat getcwd getdents \
      getdents64 getxattr getxattrat lchown lchown32 lgetxattr link linkat listmount listxattr listxattrat llistxattr \

@@ -46,8 +46,8 @@ fn run(filter: &[sock_filter], architecture: u32, call: u32, arguments: [u64; 2]
 }
 
 /// The kernel's decision about a call: of the filters' results, the first in order of precedence (seccomp(2)).
-fn answer(filters: &[BpfProgram], architecture: u32, call: u32, arguments: [u64; 2]) -> u32 {
-    let order = |answer: &u32| (*answer & libc::SECCOMP_RET_ACTION_FULL).cast_signed();
+fn evaluate(filters: &[BpfProgram], architecture: u32, call: u32, arguments: [u64; 2]) -> u32 {
+    let order = |response: &u32| (*response & libc::SECCOMP_RET_ACTION_FULL).cast_signed();
     filters.iter().rev().map(|filter| run(filter, architecture, call, arguments)).min_by_key(order).unwrap_or(ALLOW)
 }
 
@@ -83,7 +83,7 @@ fn the_default_profile_allows_the_same_calls_as_dockers() {
         ("read in 32 bits", &none, I386, 3, [0, 0], ALLOW),
         ("mount in 32 bits, whose number is access's in 64", &none, I386, 21, [0, 0], errno(libc::EPERM)),
     ] {
-        assert_eq!(answer(filters, architecture, call, arguments), expected, "{what}");
+        assert_eq!(evaluate(filters, architecture, call, arguments), expected, "{what}");
     }
 }
 
@@ -113,9 +113,9 @@ fn profiles_of_the_runtime_specification_are_compiled() {
         (close, [8, 0], libc::SECCOMP_RET_LOG),
         (close, [9, 0], ALLOW),
     ] {
-        assert_eq!(answer(&filters, X86_64, call, arguments), expected, "{call} {arguments:?}");
+        assert_eq!(evaluate(&filters, X86_64, call, arguments), expected, "{call} {arguments:?}");
     }
-    assert_eq!(answer(&filters, I386, read, [0, 0]), KILL, "an architecture that is not named");
+    assert_eq!(evaluate(&filters, I386, read, [0, 0]), KILL, "an architecture that is not named");
 
     for (wrong, expected) in [
         ("{}", "defaultAction"),

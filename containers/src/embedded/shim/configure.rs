@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::{
     super::{
         cgroup,
-        failure::{Failure, Step},
+        failure::{Failure, FailureContext},
         in_root::Root,
         seccomp,
         spec::{self, HostInfo, SandboxFiles},
@@ -42,9 +42,9 @@ pub fn configuration(pod: &Pod, shim: &ShimRecord, record: &ContainerRecord, roo
     }
     let existing = |path: PathBuf| path.exists().then_some(path);
     let files = SandboxFiles {
-        resolv_conf: existing(pod.folder.resolv_conf()),
-        hostname: existing(pod.folder.hostname()),
-        shared_memory: if pod.sandbox.config.host_ipc { PathBuf::from("/dev/shm") } else { pod.folder.shared_memory() },
+        resolv_conf: existing(pod.dir.resolv_conf()),
+        hostname: existing(pod.dir.hostname()),
+        shared_memory: if pod.sandbox.config.host_ipc { PathBuf::from("/dev/shm") } else { pod.dir.shared_memory() },
     };
     // In a user namespace, "privileged" does not reach the machine.
     let gets_all_devices = record.config.security.privileged && pod.users.is_none();
@@ -71,7 +71,7 @@ fn seccomp_profile(pod: &Pod, record: &ContainerRecord, configuration: &Value) -
             Some(seccomp::default_profile(&capabilities.into_iter().flatten().filter_map(Value::as_str).collect())?)
         }
         SeccompProfile::Localhost(_) => {
-            Some(seccomp::parse(&fs::read(pod.folder.container(&record.id).seccomp()).step("read the seccomp profile")?)?)
+            Some(seccomp::parse(&fs::read(pod.dir.container(&record.id).seccomp()).step("read the seccomp profile")?)?)
         }
     })
 }

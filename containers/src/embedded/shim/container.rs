@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::{
     super::{
         cgroup,
-        failure::{Failure, Step},
+        failure::{Failure, FailureContext},
         launch::{self, config::Configuration},
         spec,
         state::{ContainerRecord, ShimRecord},
@@ -35,10 +35,10 @@ pub struct StartedProcess {
     pub user: ContainerUser,
 }
 
-/// Mounts the container's root, writes the container's configuration, and starts the container. `shim` names the process namespace
-/// that it joins.
+/// Mounts the container's root, writes the container's configuration, and starts the container. `shim` names the process
+/// namespace that it joins.
 pub fn start(pod: &Pod, shim: &ShimRecord, record: &ContainerRecord) -> Result<StartedProcess, Failure> {
-    let bundle = pod.folder.container(&record.id);
+    let bundle = pod.dir.container(&record.id);
     let mut files = ContainerFiles::new(pod, &record.id);
     let written = prepare(pod, shim, record, &mut files)?;
     fs::write(bundle.configuration(), written.to_string()).step("write config.json")?;
@@ -62,7 +62,7 @@ pub fn start(pod: &Pod, shim: &ShimRecord, record: &ContainerRecord) -> Result<S
     })
 }
 
-/// No descriptor of a folder of the machine stays open, as the container's process would inherit it until it executes.
+/// No descriptor of a directory of the machine stays open, as the container's process would inherit it until it executes.
 fn prepare(pod: &Pod, shim: &ShimRecord, record: &ContainerRecord, files: &mut ContainerFiles<'_>) -> Result<Value, Failure> {
     let root = files.mount_root(record).step("mount rootfs")?;
     let mut prepared = record.clone();
@@ -78,7 +78,7 @@ fn prepare(pod: &Pod, shim: &ShimRecord, record: &ContainerRecord, files: &mut C
 
 /// Starts a command in the running container whose first process is `first`.
 pub fn exec(pod: &Pod, id: &str, first: i32, command: &[String], options: StreamOptions) -> Result<StartedProcess, Failure> {
-    let text = fs::read(pod.folder.container(id).configuration()).step("read config.json")?;
+    let text = fs::read(pod.dir.container(id).configuration()).step("read config.json")?;
     let mut written: Value = serde_json::from_slice(&text).step("read config.json")?;
     written["process"] = spec::exec_process(&written, command, options.tty);
     let configuration = parse(&written)?;
@@ -115,7 +115,7 @@ pub fn clean_up(pod: &Pod, record: &ContainerRecord) -> io::Result<()> {
         handler.delete();
     }
     cgroup::remove(&record.cgroup)?;
-    match umount2(&pod.folder.container(&record.id).root(), MntFlags::MNT_DETACH) {
+    match umount2(&pod.dir.container(&record.id).root(), MntFlags::MNT_DETACH) {
         Ok(()) | Err(Errno::EINVAL | Errno::ENOENT) => Ok(()),
         Err(error) => Err(error.into()),
     }

@@ -1,5 +1,5 @@
-//! Prepares the files of a container before any OCI runtime sees them: its root, and the volumes that need more than a bind mount.
-//! So they work the same with every handler.
+//! Prepares the files of a container before any OCI runtime sees them: its root, and the volumes that need more than a bind
+//! mount. So they work the same with every handler.
 
 use std::{
     fs::{self, File},
@@ -22,11 +22,11 @@ use super::{
     super::{
         cgroup,
         edits::DeviceMount,
-        failure::{Failure, Step},
+        failure::{Failure, FailureContext},
         file_owner::creating_files_as,
         in_root::{Kind, Root},
         kernel, mount, spec,
-        state::{ContainerFolder, ContainerRecord},
+        state::{ContainerDir, ContainerRecord},
     },
     pod::Pod,
 };
@@ -38,38 +38,38 @@ use crate::{
 /// Holds prepared mounts in the shim's namespace until the container has copied them.
 pub struct ContainerFiles<'a> {
     pod: &'a Pod,
-    bundle: ContainerFolder,
-    /// How many mounts are in [`ContainerFiles::folder`]. It is a tmpfs from the first one on.
+    bundle: ContainerDir,
+    /// How many mounts are in [`ContainerFiles::dir`]. It is a tmpfs from the first one on.
     staged: usize,
 }
 
 impl<'a> ContainerFiles<'a> {
     pub fn new(pod: &'a Pod, container: &str) -> ContainerFiles<'a> {
-        ContainerFiles { pod, bundle: pod.folder.container(container), staged: 0 }
+        ContainerFiles { pod, bundle: pod.dir.container(container), staged: 0 }
     }
 
     /// Mounts the image's layers with a writable layer on top.
     pub fn mount_root(&mut self, record: &ContainerRecord) -> io::Result<Root> {
         let root = self.bundle.root();
         let [upper, work, empty] = [self.bundle.writable_layer(), self.bundle.0.join("work"), self.bundle.0.join("empty")];
-        for folder in [&root, &upper, &work, &empty] {
-            fs::create_dir_all(folder)?;
+        for dir in [&root, &upper, &work, &empty] {
+            fs::create_dir_all(dir)?;
         }
         let owner = Some(self.pod.id_on_machine(0));
         chown(&upper, owner, owner)?;
-        let mut layers_folder = record.layers_folder.clone();
+        let mut layers_dir = record.layers_dir.clone();
         if let Some(users) = &self.pod.users {
-            let tree = mount::copy_tree(&mount::open_path(&layers_folder)?)?;
+            let tree = mount::copy_tree(&mount::open_path(&layers_dir)?)?;
             kernel::map_owners(tree.as_fd(), users.as_fd())?;
-            layers_folder = self.stage(&tree)?;
+            layers_dir = self.stage(&tree)?;
         }
-        let mut layers: Vec<PathBuf> = record.layers.iter().map(|layer| layers_folder.join(layer)).collect();
+        let mut layers: Vec<PathBuf> = record.layers.iter().map(|layer| layers_dir.join(layer)).collect();
         if layers.is_empty() {
             layers.push(empty);
         }
         let flags = spec::root_flags(record.config.security.privileged, cgroup::filters_devices());
-        // Without `volatile`, the end of each container writes out everything that any process has written to the node's disk. The
-        // writable layer is never mounted again, so it need not survive a crash. Linux knows the option since 5.10.
+        // Without `volatile`, the end of each container writes out everything that any process has written to the node's disk.
+        // The writable layer is never mounted again, so it need not survive a crash. Linux knows the option since 5.10.
         let options = [path_option("upperdir", &upper), path_option("workdir", &work), "volatile".to_owned()];
         match mount_layers(&layers, &options, &root, flags) {
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => mount_layers(&layers, &options[..2], &root, flags),
@@ -108,7 +108,7 @@ impl<'a> ContainerFiles<'a> {
             (false, false) => MountPropagation::Private,
         };
         let wanted = Mount { host_path: mount.source.clone(), propagation, recursive_read_only: has("rro"), ..Mount::default() };
-        // Unlike the folder of a volume, a missing file of a driver is not created.
+        // Unlike the directory of a volume, a missing file of a driver is not created.
         let source = fs::metadata(&mount.source).and_then(|_| self.source(&wanted));
         mount.source = source.step(format_args!("mount {:?} at {:?}", mount.source, mount.destination))?;
         mount.options.retain(|option| option != "rro");
@@ -118,12 +118,12 @@ impl<'a> ContainerFiles<'a> {
         Ok(())
     }
 
-    /// A `VOLUME` of the image is a second mount of the root's own folder. So it has the image's files without a copy, and stays
-    /// writable when the root is not.
+    /// A `VOLUME` of the image is a second mount of the root's own directory. So it has the image's files without a copy, and
+    /// stays writable when the root is not.
     fn image_volume(&mut self, root: &Root, path: &Path) -> Result<PathBuf, Failure> {
         let action = format!("create the image's volume {path:?}");
-        let folder = creating_files_as(self.pod.id_on_machine(0), || root.create(path, Kind::Folder).step(&action))?;
-        mount::copy_tree(&folder).and_then(|tree| self.stage(&tree)).step(action)
+        let dir = creating_files_as(self.pod.id_on_machine(0), || root.create(path, Kind::Directory).step(&action))?;
+        mount::copy_tree(&dir).and_then(|tree| self.stage(&tree)).step(action)
     }
 
     fn source(&mut self, wanted: &Mount) -> io::Result<PathBuf> {
@@ -154,41 +154,41 @@ impl<'a> ContainerFiles<'a> {
         setns(&self.pod.node_mounts, CloneFlags::CLONE_NEWNS)?;
         let tree = share(path).and_then(|()| mount::copy_tree(&mount::open_path(path)?));
         setns(&own, CloneFlags::CLONE_NEWNS)?;
-        chdir(&self.pod.folder.0)?;
+        chdir(&self.pod.dir.0)?;
         tree
     }
 
-    fn folder(&self) -> PathBuf {
+    fn dir(&self) -> PathBuf {
         self.bundle.0.join("mounts")
     }
 
     /// Gives a detached tree a path.
     fn stage(&mut self, tree: &OwnedFd) -> io::Result<PathBuf> {
-        let folder = self.folder();
+        let dir = self.dir();
         if self.staged == 0 {
-            fs::create_dir_all(&folder)?;
-            mount::new_file_system("tmpfs", &mount::open_path(&folder)?, MsFlags::empty(), "mode=711")?;
+            fs::create_dir_all(&dir)?;
+            mount::new_file_system("tmpfs", &mount::open_path(&dir)?, MsFlags::empty(), "mode=711")?;
         }
         self.staged += 1;
         let name = self.staged.to_string();
-        mount::attach(tree, &Root::new(&folder)?.create(Path::new(&name), Kind::of(tree)?)?)?;
-        Ok(folder.join(name))
+        mount::attach(tree, &Root::new(&dir)?.create(Path::new(&name), Kind::of(tree)?)?)?;
+        Ok(dir.join(name))
     }
 }
 
 impl Drop for ContainerFiles<'_> {
     fn drop(&mut self) {
         // Unmounting a shared tree would unmount on the node too. What stays here goes when the shim exits.
-        if self.staged > 0 && mount::change(&self.folder(), MsFlags::MS_REC | MsFlags::MS_PRIVATE).is_ok() {
-            let _ = umount2(&self.folder(), MntFlags::MNT_DETACH);
+        if self.staged > 0 && mount::change(&self.dir(), MsFlags::MS_REC | MsFlags::MS_PRIVATE).is_ok() {
+            let _ = umount2(&self.dir(), MntFlags::MNT_DETACH);
         }
     }
 }
 
 /// Makes the mount that holds the path shared. systemd does that for all mounts at boot, but other machines leave them private.
 fn share(path: &Path) -> io::Result<()> {
-    for folder in path.canonicalize()?.ancestors() {
-        match mount::change(folder, MsFlags::MS_SHARED) {
+    for dir in path.canonicalize()?.ancestors() {
+        match mount::change(dir, MsFlags::MS_SHARED) {
             // Not a mount point.
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {}
             shared => return shared,

@@ -22,9 +22,9 @@ pub fn of_volume(device: &BlockDevice) -> Result<DeviceNode, String> {
 }
 
 /// The machine's device nodes, without those that each container gets anyway.
-pub fn of_machine(folder: &Path) -> Vec<Device> {
+pub fn of_machine(dir: &Path) -> Vec<Device> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         let path = entry.path();
         let name = entry.file_name();
         let Ok(metadata) = entry.metadata() else { continue };

@@ -13,8 +13,8 @@ use serde_json::Value;
 
 use super::{
     super::{
-        failure::{Failure, Step},
-        handlers::PROGRAM_FOLDERS,
+        failure::{Failure, FailureContext},
+        handlers::PROGRAM_DIRS,
         signals,
     },
     pod::Pod,
@@ -32,7 +32,7 @@ pub struct Handler<'a> {
 impl<'a> Handler<'a> {
     /// `None` if the shim starts the pod's containers itself.
     pub fn of(pod: &'a Pod, id: &'a str) -> Option<Handler<'a>> {
-        Some(Handler { program: pod.sandbox.handler_program.as_deref()?, pod, id, bundle: pod.folder.container(id).0 })
+        Some(Handler { program: pod.sandbox.handler_program.as_deref()?, pod, id, bundle: pod.dir.container(id).0 })
     }
 
     /// Creates the container's first process, which waits for [`Handler::start`]. It gets a terminal if it has no pipes.
@@ -54,7 +54,7 @@ impl<'a> Handler<'a> {
         self.run_for_process(command, pipes)
     }
 
-    /// A runtime may refuse this for a container that it failed to create. Its state goes with the sandbox's folder anyway.
+    /// A runtime may refuse this for a container that it failed to create. Its state goes with the sandbox's directory anyway.
     pub fn delete(&self) {
         let mut command = self.command("delete");
         command.arg("--force");
@@ -67,9 +67,9 @@ impl<'a> Handler<'a> {
 
     fn command(&self, verb: &str) -> Command {
         let mut command = Command::new(self.program);
-        command.arg("--root").arg(self.pod.folder.handler_state());
+        command.arg("--root").arg(self.pod.dir.handler_state());
         command.arg("--log").arg(self.log()).args(["--log-format", "json", verb]);
-        command.env("PATH", PROGRAM_FOLDERS).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        command.env("PATH", PROGRAM_DIRS).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         signals::restore_in(&mut command);
         command
     }

@@ -33,10 +33,10 @@ impl LineFormatter {
     /// Adds output, and returns the log lines that it completes.
     pub fn push(&mut self, bytes: &[u8], now: Timestamp) -> Vec<u8> {
         let mut out = Vec::new();
-        for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
-            let (text, is_whole) = match piece.strip_suffix(b"\n") {
+        for chunk in bytes.split_inclusive(|byte| *byte == b'\n') {
+            let (text, is_whole) = match chunk.strip_suffix(b"\n") {
                 Some(text) => (text, true),
-                None => (piece, false),
+                None => (chunk, false),
             };
             self.pending.extend_from_slice(text);
             while self.pending.len() > MAX_PART_BYTES {
@@ -84,8 +84,8 @@ pub struct LogFile {
 
 impl LogFile {
     pub fn open(path: PathBuf) -> io::Result<LogFile> {
-        if let Some(folder) = path.parent() {
-            std::fs::create_dir_all(folder)?;
+        if let Some(dir) = path.parent() {
+            std::fs::create_dir_all(dir)?;
         }
         let file = OpenOptions::new().create(true).append(true).mode(0o640).open(&path)?;
         Ok(LogFile { path, file })

@@ -28,16 +28,16 @@ use std::{
     process::ExitCode,
 };
 
-use super::{signals, state::SandboxFolder};
+use super::{signals, state::SandboxDir};
 
 /// The shim writes this to its standard output when the sandbox is ready.
 pub const READY: &str = "ready\n";
 
-/// Runs the shim. `arguments` follow the command's name: the sandbox's folder. The process must have only one thread.
+/// Runs the shim. `arguments` follow the command's name: the sandbox's directory. The process must have only one thread.
 pub fn shim_main(arguments: &[OsString]) -> ExitCode {
     let result = match arguments {
         [mode, empty] if mode == pause::ARGUMENT => pause::run(Path::new(empty)),
-        [folder] => run(SandboxFolder(PathBuf::from(folder))),
+        [dir] => run(SandboxDir(PathBuf::from(dir))),
         _ => Err(std::io::Error::new(std::io::ErrorKind::InvalidInput, "usage: shim FOLDER")),
     };
     match result {
@@ -50,9 +50,9 @@ pub fn shim_main(arguments: &[OsString]) -> ExitCode {
     }
 }
 
-fn run(folder: SandboxFolder) -> std::io::Result<()> {
+fn run(dir: SandboxDir) -> std::io::Result<()> {
     let signals = signals::block()?;
-    let (pod, listener) = setup::become_sandbox(folder)?;
+    let (pod, listener) = setup::become_sandbox(dir)?;
     let server = server::Server::new(pod, listener, &signals)?;
     std::io::stdout().write_all(READY.as_bytes())?;
     setup::close_stdout()?;

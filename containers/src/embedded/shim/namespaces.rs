@@ -13,7 +13,7 @@ use nix::{
 use crate::{
     embedded::{
         child,
-        failure::{Failure, Step},
+        failure::{Failure, FailureContext},
     },
     runtime::{IdRange, SandboxConfig},
     sysctl::{self, Namespace},
@@ -48,7 +48,8 @@ pub fn enter(config: &SandboxConfig) -> Result<Option<File>, Failure> {
     Ok(Some(users))
 }
 
-/// A child creates all namespaces, so that they belong to the user namespace. This process joins the others and keeps its rights.
+/// A child creates all namespaces, so that they belong to the user namespace. This process joins the others and keeps its
+/// privileges.
 fn enter_with_user_namespace(shared: CloneFlags, ids: IdRange) -> Result<File, Failure> {
     let holder = child::fork(|report| {
         unshare(CloneFlags::CLONE_NEWUSER | shared).step("create the pod's user namespace (sysctl user.max_user_namespaces)")?;

@@ -23,7 +23,7 @@ use crate::embedded::signals;
 pub const ARGUMENT: &str = "pause";
 
 /// Starts the first process of a process namespace that the pod's containers share.
-pub fn start(folder: &Path) -> io::Result<i32> {
+pub fn start(dir: &Path) -> io::Result<i32> {
     let own_namespace = fs::File::open("/proc/self/ns/pid")?;
     let mut arguments: Vec<_> = std::env::args_os().skip(1).collect();
     arguments.pop();
@@ -32,7 +32,7 @@ pub fn start(folder: &Path) -> io::Result<i32> {
     let child = Command::new("/proc/self/exe")
         .args(arguments)
         .arg(ARGUMENT)
-        .arg(folder.join("pause"))
+        .arg(dir.join("pause"))
         .env_clear()
         .stdin(Stdio::null())
         .stdout(Stdio::null())

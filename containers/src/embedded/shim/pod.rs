@@ -2,10 +2,10 @@
 
 use std::fs::File;
 
-use crate::embedded::state::{SandboxFolder, SandboxRecord, ShimRecord};
+use crate::embedded::state::{SandboxDir, SandboxRecord, ShimRecord};
 
 pub struct Pod {
-    pub folder: SandboxFolder,
+    pub dir: SandboxDir,
     pub sandbox: SandboxRecord,
     pub shim: ShimRecord,
     /// The agent's mount namespace. The shim's own one only receives its mounts.

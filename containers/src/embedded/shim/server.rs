@@ -25,7 +25,7 @@ use trireme_primitives::clock::{Clock, SystemClock};
 use super::{
     super::{
         cgroup,
-        failure::{Failure, Step},
+        failure::{Failure, FailureContext},
         protocol::{Request, Response, StreamKind, send, unframe},
         signals,
         state::{self, ContainerRecord, RunRecord, ShimRecord},
@@ -245,7 +245,7 @@ impl Server {
         if self.shutdown.is_some() {
             return Response::Failed { message: "the sandbox is being stopped".to_owned() };
         }
-        let bundle = self.pod.folder.container(id);
+        let bundle = self.pod.dir.container(id);
         let record: ContainerRecord = match state::load(&bundle.record()) {
             Ok(Some(record)) => record,
             Ok(None) => return Response::Failed { message: "the container has no record".to_owned() },
@@ -302,7 +302,7 @@ impl Server {
             user: None,
         };
         let cleaned = container::clean_up(&self.pod, record);
-        let saved = state::save(&self.pod.folder.container(&record.id).run_record(), &run);
+        let saved = state::save(&self.pod.dir.container(&record.id).run_record(), &run);
         match cleaned.and(saved) {
             Ok(()) => Response::Failed { message },
             Err(error) => Response::Failed { message: format!("{message}; cleaning up: {error}") },
@@ -404,11 +404,11 @@ impl Server {
     /// Writes the exits that are not on disk yet, and notifies the watchers if it could write one. The agent learns of an exit
     /// only from the disk.
     fn save_exits(&mut self) {
-        let folder = &self.pod.folder;
+        let dir = &self.pod.dir;
         let before = self.unsaved_exits.len();
         self.unsaved_exits.retain(|(id, run)| {
-            // The exit of a removed container is dropped: its folder is gone.
-            let container = folder.container(id);
+            // The exit of a removed container is dropped: its directory is gone.
+            let container = dir.container(id);
             container.0.is_dir() && state::save(&container.run_record(), run).is_err()
         });
         if self.unsaved_exits.len() < before {

@@ -26,7 +26,7 @@ use nix::{
 use super::{
     super::{
         cgroup,
-        state::{self, SandboxFolder, SandboxRecord, ShimRecord},
+        state::{self, SandboxDir, SandboxRecord, ShimRecord},
     },
     namespaces, pause,
     pod::Pod,
@@ -40,11 +40,11 @@ const OOM_SCORE_ADJUSTMENT: &str = "-998";
 const OPEN_FILES: u64 = 1 << 20;
 
 /// Detaches this process from the agent and makes it the sandbox.
-pub fn become_sandbox(folder: SandboxFolder) -> io::Result<(Pod, UnixListener)> {
+pub fn become_sandbox(dir: SandboxDir) -> io::Result<(Pod, UnixListener)> {
     forget_inherited()?;
     let sandbox: SandboxRecord =
-        state::load(&folder.record())?.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "no sandbox record"))?;
-    chdir(&folder.0)?;
+        state::load(&dir.record())?.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "no sandbox record"))?;
+    chdir(&dir.0)?;
     daemon(true, true)?;
     prctl::set_child_subreaper(true)?;
     prctl::set_name(c"trireme-shim")?;
@@ -58,7 +58,7 @@ pub fn become_sandbox(folder: SandboxFolder) -> io::Result<(Pod, UnixListener)> 
     unshare(CloneFlags::CLONE_NEWNS)?;
     mount(None::<&str>, "/", None::<&str>, MsFlags::MS_REC | MsFlags::MS_SLAVE, None::<&str>)?;
     if let Some(own) = &config.volumes_directory {
-        hide_volumes_of_other_pods(own, &folder.0.join("volumes"))?;
+        hide_volumes_of_other_pods(own, &dir.0.join("volumes"))?;
     }
     if sandbox.handler_program.is_some() && Path::new(HYBRID_CONTROLLERS).exists() {
         // crun refuses a hybrid machine with any controller in v2, as it would not set that one's limits. The shim sets them.
@@ -66,25 +66,25 @@ pub fn become_sandbox(folder: SandboxFolder) -> io::Result<(Pod, UnixListener)> 
     }
     let users = namespaces::enter(config).map_err(io::Error::other)?;
     if !config.host_ipc {
-        let place = folder.shared_memory();
+        let place = dir.shared_memory();
         fs::create_dir_all(&place)?;
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
         mount(Some("shm"), &place, Some("tmpfs"), flags, Some(SHARED_MEMORY_OPTIONS))?;
     }
-    let pause = if config.share_process_namespace && !config.host_pid { Some(pause::start(&folder.0)?) } else { None };
+    let pause = if config.share_process_namespace && !config.host_pid { Some(pause::start(&dir.0)?) } else { None };
 
-    match fs::remove_file(folder.socket()) {
+    match fs::remove_file(dir.socket()) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    // Relative to the current folder: the whole path may be too long for a socket's address.
+    // Relative to the current directory: the whole path may be too long for a socket's address.
     let listener = UnixListener::bind("shim.sock")?;
     listener.set_nonblocking(true)?;
     let process = i32::try_from(std::process::id()).map_err(io::Error::other)?;
     let shim =
         ShimRecord { process, pause, user_namespace: users.as_ref().map(descriptor_for_others), applies_device_edits: true };
-    state::save(&folder.shim_record(), &shim)?;
-    let pod = Pod { folder, sandbox, shim, node_mounts, users };
+    state::save(&dir.shim_record(), &shim)?;
+    let pod = Pod { dir, sandbox, shim, node_mounts, users };
     hand_over_files(&pod)?;
     Ok((pod, listener))
 }
@@ -108,11 +108,11 @@ fn forget_inherited() -> io::Result<()> {
 /// Gives the files that all containers mount to the pod's root, readable for every user whatever the agent's umask is.
 fn hand_over_files(pod: &Pod) -> io::Result<()> {
     let root = Some(pod.id_on_machine(0));
-    for file in [pod.folder.hostname(), pod.folder.resolv_conf()].into_iter().filter(|file| file.exists()) {
+    for file in [pod.dir.hostname(), pod.dir.resolv_conf()].into_iter().filter(|file| file.exists()) {
         fs::set_permissions(&file, Permissions::from_mode(0o644))?;
         chown(&file, root, root)?;
     }
-    if pod.sandbox.config.host_ipc { Ok(()) } else { chown(pod.folder.shared_memory(), root, root) }
+    if pod.sandbox.config.host_ipc { Ok(()) } else { chown(pod.dir.shared_memory(), root, root) }
 }
 
 /// Removes the present and future mounts of other pods from this process's mount namespace. Otherwise each shim would keep the

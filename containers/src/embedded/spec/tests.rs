@@ -61,7 +61,7 @@ fn records() -> (SandboxRecord, ShimRecord, ContainerRecord) {
             env: Some(vec!["A=image".to_owned(), "AB=image".to_owned()]),
             ..ProcessDefaults::default()
         },
-        layers_folder: "/layers".into(),
+        layers_dir: "/layers".into(),
         layers: vec!["l1".to_owned()],
         cgroup: "/trireme/besteffort/podu1/c1".into(),
         log_path: "/var/log/pods/x/main/0.log".into(),

@@ -54,7 +54,7 @@ impl Connection {
         image: &ImageReference,
         credentials: Option<&RegistryCredentials>,
     ) -> Result<Connection, String> {
-        let tls = tls::client_config(&host.tls, authority_advice(options, &image.registry))?;
+        let tls = tls::client_config(&host.tls, ca_advice(options, &image.registry))?;
         let client = |redirects: redirect::Policy| {
             let builder = Client::builder()
                 .tls_backend_preconfigured(tls.clone())
@@ -137,7 +137,7 @@ impl Connection {
             credentials: self.credentials.as_ref().filter(|_| is_same_server(root, challenge.url())),
             default_scope: &format!("repository:{}:pull", self.image.repository),
         };
-        let Some(authorization) = login.answer(challenge.headers()).await? else { return Ok(false) };
+        let Some(authorization) = login.respond(challenge.headers()).await? else { return Ok(false) };
         self.authorizations.borrow_mut().insert(challenge.url().origin(), authorization);
         Ok(true)
     }
@@ -175,13 +175,13 @@ fn location(response: &Response) -> Option<Url> {
     response.url().join(response.headers().get(header::LOCATION)?.to_str().ok()?).ok()
 }
 
-fn authority_advice(options: &RegistryOptions, registry: &str) -> String {
-    let folder = options.config_folders.first().map(|folder| folder.join(registry));
-    match folder {
-        Some(folder) if folder.join("hosts.toml").exists() => {
-            format!("set `ca` to the CA certificate in {}/hosts.toml", folder.display())
+fn ca_advice(options: &RegistryOptions, registry: &str) -> String {
+    let dir = options.config_dirs.first().map(|dir| dir.join(registry));
+    match dir {
+        Some(dir) if dir.join("hosts.toml").exists() => {
+            format!("set `ca` to the CA certificate in {}/hosts.toml", dir.display())
         }
-        Some(folder) => format!("save the CA certificate as {}/ca.crt on the node", folder.display()),
+        Some(dir) => format!("save the CA certificate as {}/ca.crt on the node", dir.display()),
         None => "add the CA certificate to the machine's trust store".to_owned(),
     }
 }

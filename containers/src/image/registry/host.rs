@@ -32,8 +32,8 @@ impl Default for Capabilities {
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct TlsSettings {
-    /// PEM files with authorities that are trusted besides those of the machine.
-    pub authorities: Vec<PathBuf>,
+    /// PEM files with CAs that are trusted besides those of the machine.
+    pub ca_certificates: Vec<PathBuf>,
     pub client_certificates: Vec<ClientCertificate>,
     pub skip_verify: bool,
 }

@@ -1,4 +1,4 @@
-//! Lists the hosts of a registry, from the node's flags and from the folders of containerd and Docker
+//! Lists the hosts of a registry, from the node's flags and from the directories of containerd and Docker
 //! (`core/remotes/docker/config/hosts.go` in containerd).
 
 use std::{
@@ -15,8 +15,8 @@ use super::{
 };
 use crate::image::{ImageError, reference::is_loopback};
 
-/// The settings of registries without a folder of their own.
-const DEFAULT_FOLDER: &str = "_default";
+/// The settings of registries without a directory of their own.
+const DEFAULT_DIR: &str = "_default";
 
 /// The mirrors of a registry in their order, and then its server.
 pub(super) fn hosts_of(options: &RegistryOptions, registry: &str) -> Result<Vec<Host>, ImageError> {
@@ -29,8 +29,8 @@ pub(super) fn hosts_of(options: &RegistryOptions, registry: &str) -> Result<Vec<
 }
 
 fn configured_hosts(options: &RegistryOptions, registry: &str) -> Result<Vec<Host>, ImageError> {
-    let mut hosts = match find_folder(options, registry) {
-        Some(folder) => read_folder(&folder)?,
+    let mut hosts = match find_dir(options, registry) {
+        Some(dir) => read_dir(&dir)?,
         None => vec![Host::default()],
     };
     for host in &mut hosts {
@@ -52,34 +52,34 @@ fn default_roots(registry: &str, schemes: &[&str]) -> Result<Vec<Url>, ImageErro
     roots.map_err(|error| ImageError::Invalid(format!("{registry:?} is not the address of a registry: {error}")))
 }
 
-fn find_folder(options: &RegistryOptions, registry: &str) -> Option<PathBuf> {
+fn find_dir(options: &RegistryOptions, registry: &str) -> Option<PathBuf> {
     // containerd also takes `host_port_`, for file systems without colons.
     let without_colon = registry.rsplit_once(':').map(|(host, port)| format!("{host}_{port}_"));
-    let names = without_colon.into_iter().chain([registry, DEFAULT_FOLDER].map(str::to_owned));
-    let mut folders = names.flat_map(|name| options.config_folders.iter().map(move |folder| folder.join(&name)));
-    folders.find(|folder| folder.is_dir())
+    let names = without_colon.into_iter().chain([registry, DEFAULT_DIR].map(str::to_owned));
+    let mut dirs = names.flat_map(|name| options.config_dirs.iter().map(move |dir| dir.join(&name)));
+    dirs.find(|dir| dir.is_dir())
 }
 
-fn read_folder(folder: &Path) -> Result<Vec<Host>, ImageError> {
-    let path = folder.join("hosts.toml");
+fn read_dir(dir: &Path) -> Result<Vec<Host>, ImageError> {
+    let path = dir.join("hosts.toml");
     let text = match trireme_text::read_file(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
         text => text.map_err(ImageError::io_at("read", &path))?,
     };
     if text.is_empty() {
-        return Ok(vec![read_certificate_files(folder).map_err(ImageError::io_at("list", folder))?]);
+        return Ok(vec![read_certificate_files(dir).map_err(ImageError::io_at("list", dir))?]);
     }
-    hosts_file::parse(&text, folder).map_err(|problem| ImageError::Invalid(format!("{} is invalid: {problem}", path.display())))
+    hosts_file::parse(&text, dir).map_err(|problem| ImageError::Invalid(format!("{} is invalid: {problem}", path.display())))
 }
 
-/// Docker's layout: `*.crt` are authorities, and `*.cert` with `*.key` are the client's certificates.
-fn read_certificate_files(folder: &Path) -> io::Result<Host> {
-    let mut files = fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+/// Docker's layout: `*.crt` are CAs, and `*.cert` with `*.key` are the client's certificates.
+fn read_certificate_files(dir: &Path) -> io::Result<Host> {
+    let mut files = fs::read_dir(dir)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
     files.sort();
     let mut host = Host::default();
     for file in files.into_iter().filter(|file| !file.is_dir()) {
         match file.extension().and_then(|extension| extension.to_str()) {
-            Some("crt") => host.tls.authorities.push(file),
+            Some("crt") => host.tls.ca_certificates.push(file),
             Some("cert") => {
                 let key = Some(file.with_extension("key")).filter(|key| key.exists()).unwrap_or_else(|| file.clone());
                 host.tls.client_certificates.push(ClientCertificate { certificate: file, key });
@@ -95,20 +95,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flags_and_folders_decide_which_hosts_are_asked() {
-        let folder = tempfile::tempdir().unwrap();
+    fn flags_and_directories_decide_which_hosts_are_asked() {
+        let dir = tempfile::tempdir().unwrap();
         for (name, file, text) in [
             ("containerd/_default", "hosts.toml", "[host.'https://all.example']"),
             ("containerd/a.example_5000_", "hosts.toml", "server = 'http://a.internal'"),
             ("docker/b.example", "ca.crt", ""),
         ] {
-            fs::create_dir_all(folder.path().join(name)).unwrap();
-            fs::write(folder.path().join(name).join(file), text).unwrap();
+            fs::create_dir_all(dir.path().join(name)).unwrap();
+            fs::write(dir.path().join(name).join(file), text).unwrap();
         }
         let options = RegistryOptions {
             insecure: vec!["cache:5000".to_owned()],
             mirrors: [("docker.io".to_owned(), vec!["cache:5000".to_owned()])].into(),
-            config_folders: ["containerd", "docker"].map(|name| folder.path().join(name)).into(),
+            config_dirs: ["containerd", "docker"].map(|name| dir.path().join(name)).into(),
             ..RegistryOptions::default()
         };
         for (registry, expected) in [

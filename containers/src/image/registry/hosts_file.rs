@@ -55,8 +55,8 @@ impl<T> OneOrMany<T> {
     }
 }
 
-/// Returns the mirrors and then the server, which has no roots if the file names none. Relative paths start at `folder`.
-pub(super) fn parse(text: &str, folder: &Path) -> Result<Vec<Host>, String> {
+/// Returns the mirrors and then the server, which has no roots if the file names none. Relative paths start at `dir`.
+pub(super) fn parse(text: &str, dir: &Path) -> Result<Vec<Host>, String> {
     let file: HostsFile = toml::from_str(text).map_err(|error| {
         let line = error.span().map_or(0, |span| text.bytes().take(span.start).filter(|byte| *byte == b'\n').count());
         format!("line {}: {}", line + 1, error.message())
@@ -64,25 +64,25 @@ pub(super) fn parse(text: &str, folder: &Path) -> Result<Vec<Host>, String> {
     let mut hosts = Vec::new();
     for (address, settings) in file.host {
         let settings: HostSettings = settings.try_into().map_err(|error| format!("host {address:?}: {}", error.message()))?;
-        hosts.push(settings.into_host(Some(&address), folder)?);
+        hosts.push(settings.into_host(Some(&address), dir)?);
     }
-    hosts.push(file.settings.into_host(file.server.as_deref().filter(|server| !server.is_empty()), folder)?);
+    hosts.push(file.settings.into_host(file.server.as_deref().filter(|server| !server.is_empty()), dir)?);
     Ok(hosts)
 }
 
 impl HostSettings {
-    fn into_host(self, address: Option<&str>, folder: &Path) -> Result<Host, String> {
+    fn into_host(self, address: Option<&str>, dir: &Path) -> Result<Host, String> {
         // containerd skips them too, and a newer one may know them.
         for key in self.unknown.keys() {
-            tracing::warn!(folder = %folder.display(), key, "hosts.toml has an unknown key; ignoring it");
+            tracing::warn!(dir = %dir.display(), key, "hosts.toml has an unknown key; ignoring it");
         }
-        let authorities = self.ca.into_iter().flat_map(OneOrMany::into_vec).map(|file| folder.join(file)).collect();
+        let ca_certificates = self.ca.into_iter().flat_map(OneOrMany::into_vec).map(|file| dir.join(file)).collect();
         let clients = self.client.into_iter().flat_map(OneOrMany::into_vec);
-        let client_certificates = clients.map(|files| client_certificate(&files.into_vec(), folder)).collect::<Result<_, _>>()?;
+        let client_certificates = clients.map(|files| client_certificate(&files.into_vec(), dir)).collect::<Result<_, _>>()?;
         Ok(Host {
             roots: address.map(|address| root(address, self.override_path)).into_iter().collect::<Result<_, _>>()?,
             capabilities: capabilities(&self.capabilities)?,
-            tls: TlsSettings { authorities, client_certificates, skip_verify: self.skip_verify },
+            tls: TlsSettings { ca_certificates, client_certificates, skip_verify: self.skip_verify },
             headers: headers(self.header)?,
             connect_timeout: self.dial_timeout.as_deref().map(duration).transpose()?.filter(|timeout| !timeout.is_zero()),
         })
@@ -111,14 +111,14 @@ fn capabilities(names: &[String]) -> Result<Capabilities, String> {
     Ok(capabilities)
 }
 
-fn client_certificate(files: &[PathBuf], folder: &Path) -> Result<ClientCertificate, String> {
+fn client_certificate(files: &[PathBuf], dir: &Path) -> Result<ClientCertificate, String> {
     let (certificate, key) = match files {
         [both] => (both, both),
         [both, none] if none.as_os_str().is_empty() => (both, both),
         [certificate, key] => (certificate, key),
         _ => return Err("each entry of `client` must be one file, or a certificate and its key".to_owned()),
     };
-    Ok(ClientCertificate { certificate: folder.join(certificate), key: folder.join(key) })
+    Ok(ClientCertificate { certificate: dir.join(certificate), key: dir.join(key) })
 }
 
 fn headers(table: BTreeMap<String, OneOrMany<String>>) -> Result<HeaderMap, String> {
@@ -162,7 +162,7 @@ mod tests {
         assert_eq!(hosts[0].connect_timeout, Some(Duration::from_secs(90)));
         assert_eq!(hosts[1].tls, TlsSettings { skip_verify: true, ..TlsSettings::default() });
         assert_eq!(hosts[1].headers.get_all("x-team").iter().collect::<Vec<_>>(), ["a", "b"]);
-        assert_eq!(hosts[2].tls.authorities, [Path::new("/certs/ca.crt")]);
+        assert_eq!(hosts[2].tls.ca_certificates, [Path::new("/certs/ca.crt")]);
         let keys: Vec<_> = hosts[2].tls.client_certificates.iter().map(|client| client.key.to_str().unwrap()).collect();
         assert_eq!(keys, ["/certs/a.key", "/b.pem", "/certs/c.pem"]);
     }

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::runtime::RegistryCredentials;
 
-const MAX_TOKEN_ANSWER_BYTES: u64 = 1 << 20;
+const MAX_TOKEN_RESPONSE_BYTES: u64 = 1 << 20;
 
 pub(super) struct Login<'a> {
     pub client: &'a Client,
@@ -26,14 +26,14 @@ pub(super) struct Login<'a> {
 }
 
 #[derive(Deserialize)]
-struct TokenAnswer {
+struct TokenResponse {
     token: Option<String>,
     access_token: Option<String>,
 }
 
 impl Login<'_> {
     /// The value of `Authorization` for a 401 with these headers. `None` if there is nothing to offer.
-    pub async fn answer(&self, headers: &HeaderMap) -> Result<Option<HeaderValue>, Failure> {
+    pub async fn respond(&self, headers: &HeaderMap) -> Result<Option<HeaderValue>, Failure> {
         let values = headers.get_all(header::WWW_AUTHENTICATE).iter();
         let challenges: Vec<_> = values.flat_map(|value| challenge::parse(&String::from_utf8_lossy(value.as_bytes()))).collect();
         let find = |scheme: &str| challenges.iter().find(|challenge| challenge.scheme.eq_ignore_ascii_case(scheme));
@@ -89,8 +89,9 @@ impl Login<'_> {
         if !response.status().is_success() {
             return Err(Failure::of_response(response).await);
         }
-        let answer = trireme_text::go_json::from_slice::<TokenAnswer>(&read_body(response, MAX_TOKEN_ANSWER_BYTES).await?).ok();
-        let mut tokens = answer.into_iter().flat_map(|answer| [answer.access_token, answer.token]).flatten();
+        let reply =
+            trireme_text::go_json::from_slice::<TokenResponse>(&read_body(response, MAX_TOKEN_RESPONSE_BYTES).await?).ok();
+        let mut tokens = reply.into_iter().flat_map(|reply| [reply.access_token, reply.token]).flatten();
         tokens.find(|token| !token.is_empty()).ok_or_else(|| Failure::protocol(format!("{} sent none", host_and_port(realm))))
     }
 }

@@ -16,5 +16,5 @@ mod repository;
 mod retry;
 mod tls;
 
-pub use self::options::{CONFIG_FOLDERS, Proxies, RegistryOptions};
+pub use self::options::{CONFIG_DIRS, Proxies, RegistryOptions};
 pub(super) use self::{download::Download, repository::Repository};

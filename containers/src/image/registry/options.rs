@@ -5,10 +5,10 @@ use std::{collections::BTreeMap, path::PathBuf};
 use reqwest::{ClientBuilder, NoProxy, Proxy};
 pub use trireme_transport::proxies::Proxies;
 
-/// Where containerd and Docker have a folder of settings for each registry.
-pub const CONFIG_FOLDERS: [&str; 2] = ["/etc/containerd/certs.d", "/etc/docker/certs.d"];
+/// Where containerd and Docker have a directory of settings for each registry.
+pub const CONFIG_DIRS: [&str; 2] = ["/etc/containerd/certs.d", "/etc/docker/certs.d"];
 
-/// How to reach registries. The default reads nothing from the machine except its authorities.
+/// How to reach registries. The default reads nothing from the machine except its CAs.
 #[derive(Clone, Debug, Default)]
 pub struct RegistryOptions {
     /// Registries (`host` or `host:port`) that are reached with HTTPS without verification, or else with plain HTTP. Those on
@@ -16,8 +16,8 @@ pub struct RegistryOptions {
     pub insecure: Vec<String>,
     /// The mirrors of each registry. They are tried first.
     pub mirrors: BTreeMap<String, Vec<String>>,
-    /// Folders such as [`CONFIG_FOLDERS`]. They are read for each pull.
-    pub config_folders: Vec<PathBuf>,
+    /// Directories such as [`CONFIG_DIRS`]. They are read for each pull.
+    pub config_dirs: Vec<PathBuf>,
     pub proxies: Proxies,
     /// The file of the network namespace in which pulls connect and look up names, instead of this process's.
     pub network_namespace: Option<PathBuf>,

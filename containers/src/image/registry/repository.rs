@@ -1,4 +1,4 @@
-//! The manifests and blobs of one image. Each request goes to the registry's hosts in their order, until one has the answer.
+//! The manifests and blobs of one image. Each request goes to the registry's hosts in their order, until one has the response.
 
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use reqwest::Response;
@@ -116,14 +116,14 @@ impl Repository {
         let mut mirror_failures = Vec::new();
         for mirror in mirrors {
             match request(mirror).await {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(failure) => mirror_failures.push(failure),
             }
         }
         let mut attempts = Attempts::default();
         loop {
             match request(last).await {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(failure) => attempts.pause_after(failure).await.map_err(|failure| self.error(&failure, &mirror_failures))?,
             }
         }

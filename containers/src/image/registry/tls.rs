@@ -19,14 +19,14 @@ use super::host::{ClientCertificate, TlsSettings};
 
 /// `advice` tells the user where to put a CA.
 pub(super) fn client_config(settings: &TlsSettings, advice: String) -> Result<ClientConfig, String> {
-    let configured = read_authorities(&settings.authorities)?;
+    let configured = read_ca_certificates(&settings.ca_certificates)?;
     let verifier =
         if settings.skip_verify { unverified_tls::verifier() } else { verifier(Roots::of_machine, configured, advice) };
     let keys = ClientKeys(settings.client_certificates.iter().map(read_client_certificate).collect::<Result<_, _>>()?);
     Ok(tls::client(verifier).with_client_cert_resolver(Arc::new(keys)))
 }
 
-fn read_authorities(files: &[PathBuf]) -> Result<Vec<CertificateDer<'static>>, String> {
+fn read_ca_certificates(files: &[PathBuf]) -> Result<Vec<CertificateDer<'static>>, String> {
     Ok(files.iter().map(|file| read_certificates(file)).collect::<Result<Vec<_>, _>>()?.concat())
 }
 
@@ -51,14 +51,14 @@ fn read_client_certificate(files: &ClientCertificate) -> Result<Arc<CertifiedKey
 struct ClientKeys(Vec<Arc<CertifiedKey>>);
 
 impl ResolvesClientCert for ClientKeys {
-    /// The first key that the server can use, preferably from an authority that it names.
-    fn resolve(&self, authorities: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+    /// The first key that the server can use, preferably from a CA that it names.
+    fn resolve(&self, ca_certificates: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         let usable = || self.0.iter().filter(|key| key.key.choose_scheme(schemes).is_some());
         let has_name = |certificate: &CertificateDer<'_>, name: &[u8]| {
             !name.is_empty() && certificate.windows(name.len()).any(|part| part == name)
         };
         let is_named = |key: &&Arc<CertifiedKey>| {
-            key.cert.iter().any(|certificate| authorities.iter().any(|name| has_name(certificate, name)))
+            key.cert.iter().any(|certificate| ca_certificates.iter().any(|name| has_name(certificate, name)))
         };
         usable().find(is_named).or_else(|| usable().next()).cloned()
     }
@@ -83,7 +83,7 @@ fn verifier(
     tls::server_verifier_with(move |chain, host| match chain.verify_server(&roots, host) {
         Ok(_) => Ok(()),
         Err(VerifyError::UnknownIssuer | VerifyError::UnusableIssuer { .. }) => {
-            let mut message = "its certificate is signed by an unknown authority; ".to_owned();
+            let mut message = "its certificate is signed by an unknown CA; ".to_owned();
             if of_machine().is_empty() {
                 message.push_str("this machine has no trusted CAs, so install the package ca-certificates, or ");
             }
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_machine_without_authorities_is_told_the_package() {
+    fn a_machine_without_cas_is_told_the_package() {
         let verifier = verifier(Arc::default, Vec::new(), "add it".to_owned());
         let server = rcgen::generate_simple_self_signed(["r.example".to_owned()]).unwrap().cert;
         let name = ServerName::try_from("r.example").unwrap();

@@ -78,9 +78,9 @@ async fn the_root_of_a_user_namespace_owns_its_files_and_nothing_of_the_machine(
         config.sysctls = [("kernel.shm_rmid_forced".into(), "1".into())].into();
     })
     .await;
-    let volume = pod.folder("volume");
+    let volume = pod.dir("volume");
     let mut wanted = container("main", "sleep 1000");
-    wanted.mounts = vec![mount(&volume, "/new/volume"), mount(pod.folder("inner"), "/new/volume/inner")];
+    wanted.mounts = vec![mount(&volume, "/new/volume"), mount(pod.dir("inner"), "/new/volume/inner")];
     wanted.security.add_capabilities = words(&["SYS_ADMIN", "NET_ADMIN"]);
     let id = pod.start(&wanted).await;
     let script = "tr -s ' ' < /proc/1/uid_map; touch /new/volume/file /etc/file; \

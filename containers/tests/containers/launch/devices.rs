@@ -16,7 +16,7 @@ const DEVICE: &str = "test.trireme.io/gpu=0";
 fn define(pod: &Pod, edits: &Value) {
     let spec =
         json!({ "cdiVersion": "0.7.0", "kind": "test.trireme.io/gpu", "devices": [{ "name": "0", "containerEdits": edits }] });
-    fs::write(pod.folder("runtime/cdi").join("gpu.json"), spec.to_string()).unwrap();
+    fs::write(pod.dir("runtime/cdi").join("gpu.json"), spec.to_string()).unwrap();
 }
 
 fn with_device(script: &str) -> ContainerConfig {
@@ -57,7 +57,7 @@ async fn a_device_of_a_plugin_works_only_as_permitted() {
 
 /// Uses each edit that the specs of NVIDIA have. The hook finds the root as theirs do, and links to a mounted library.
 async fn check_edits(pod: &Pod) {
-    let libraries = pod.folder("libraries");
+    let libraries = pod.dir("libraries");
     fs::write(libraries.join("libgpu.so.1"), "library\n").unwrap();
     let _below = Tmpfs::at(libraries.join("below"));
     fs::write(libraries.join("below/hidden"), "").unwrap();
@@ -96,7 +96,7 @@ async fn a_cdi_device_brings_variables_groups_nodes_mounts_and_hooks() {
 async fn a_handler_gets_the_edits_and_all_kinds_of_hooks() {
     let pod = Pod::with(|config| config.runtime_handler = "runc".to_owned()).await;
     check_edits(&pod).await;
-    let mark = pod.folder("marks").join("created");
+    let mark = pod.dir("marks").join("created");
     define(&pod, &json!({ "hooks": [hook("createRuntime", &format!("touch {}", mark.display()))] }));
     assert_eq!(pod.run(&with_device("echo ran")).await, "ran\n");
     assert!(mark.exists());
@@ -126,7 +126,7 @@ async fn a_device_that_cannot_be_added_is_named() {
 #[tokio::test]
 async fn a_pod_with_a_user_namespace_gets_nodes_and_mounts_but_no_hooks() {
     let pod = Pod::with(|config| config.user_namespace = Some(IdRange { first: 1 << 28, length: 65_536 })).await;
-    let file = pod.folder("libraries").join("file");
+    let file = pod.dir("libraries").join("file");
     fs::write(&file, "").unwrap();
     let nodes = json!([{ "path": "/dev/gpu0", "hostPath": "/dev/loop-control" }]);
     define(&pod, &json!({ "deviceNodes": nodes, "mounts": [{ "hostPath": file, "containerPath": "/file" }] }));
@@ -141,7 +141,7 @@ async fn a_pod_with_a_user_namespace_gets_nodes_and_mounts_but_no_hooks() {
 async fn the_shim_of_an_earlier_version_is_not_given_devices() {
     let pod = Pod::new().await;
     define(&pod, &json!({ "env": ["GPU=0"] }));
-    let record = pod.folder("runtime/sandboxes").join(&pod.sandbox).join("shim.json");
+    let record = pod.dir("runtime/sandboxes").join(&pod.sandbox).join("shim.json");
     let mut written: Value = serde_json::from_slice(&fs::read(&record).unwrap()).unwrap();
     written.as_object_mut().unwrap().remove("applies_device_edits").unwrap();
     fs::write(record, written.to_string()).unwrap();

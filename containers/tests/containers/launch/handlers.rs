@@ -20,7 +20,7 @@ async fn check_handler(handler: &str) {
     wanted.security.seccomp = SeccompProfile::RuntimeDefault;
     wanted.resources.memory_limit_bytes = Some(64 << 20);
     let id = pod.start(&wanted).await;
-    let state = pod.fixture.folder.path().join(format!("runtime/sandboxes/{}/handler/{id}", pod.sandbox));
+    let state = pod.fixture.dir.path().join(format!("runtime/sandboxes/{}/handler/{id}", pod.sandbox));
     assert!(state.exists(), "{handler} has started the container");
     let cgroup = pod.runtime.locate_container(&id).await.unwrap().1.cgroup;
     let limit = cgroup_file(&cgroup, "memory.limit_in_bytes").or_else(|| cgroup_file(&cgroup, "memory.max"));

@@ -35,7 +35,7 @@ async fn mount_points_behind_dangling_links_are_created() {
     let pod = Pod::with(|config| config.dns = Some(DnsConfig { servers: words(&["192.0.2.1"]), ..DnsConfig::default() })).await;
     let links = LayerBuilder::default().symbolic_link("etc/resolv.conf", "../run/systemd/resolve/stub-resolv.conf").unwrap();
     let links = links.symbolic_link("var/data", "../srv/data").unwrap().finish().unwrap();
-    let volume = pod.folder("volume");
+    let volume = pod.dir("volume");
     std::fs::write(volume.join("file"), "found\n").unwrap();
     let mut wanted = container("main", "cat /etc/resolv.conf /srv/data/app/file; pwd");
     wanted.image = pod.image(|image| image.layer(links)).await;

@@ -1,5 +1,5 @@
-//! What a container gets from the embedded runtime when it starts: its files, its rights, and the reason if it cannot start. Needs
-//! root and the packages busybox-static, runc and crun.
+//! What a container gets from the embedded runtime when it starts: its files, its privileges, and the reason if it cannot start.
+//! Needs root and the packages busybox-static, runc and crun.
 
 mod confinement;
 mod devices;

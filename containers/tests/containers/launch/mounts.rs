@@ -11,7 +11,7 @@ use crate::launch::pod::{Pod, Tmpfs, mount};
 
 /// Also for the tests of handlers.
 pub async fn check_propagation(pod: &Pod) {
-    let volume = Tmpfs::at(pod.folder("volume"));
+    let volume = Tmpfs::at(pod.dir("volume"));
     let mut watcher = container("watcher", "sleep 1000");
     let receiving = Mount { propagation: MountPropagation::HostToContainer, ..mount(&volume.0, "/receiving") };
     watcher.mounts = vec![receiving, mount(&volume.0, "/private")];
@@ -63,9 +63,9 @@ async fn volumes_may_replace_devices() {
 }
 
 #[tokio::test]
-async fn a_failed_start_names_the_mount_the_folder_or_the_variable() {
+async fn a_failed_start_names_the_mount_the_directory_or_the_variable() {
     let pod = Pod::new().await;
-    let volume = pod.folder("volume");
+    let volume = pod.dir("volume");
     let mut over_file = container("main", "true");
     over_file.mounts = vec![mount(&volume, "/etc/passwd")];
     let mut in_read_only = container("main", "true");

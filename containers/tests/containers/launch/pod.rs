@@ -33,17 +33,17 @@ impl Pod {
     /// Loads busybox with more layers or settings, and returns the image's name.
     pub async fn image(&self, change: impl FnOnce(ImageBuilder) -> ImageBuilder) -> String {
         let name = format!("localhost/changed:{}", uuid::Uuid::new_v4().simple());
-        let archive = self.fixture.folder.path().join("changed.tar");
+        let archive = self.fixture.dir.path().join("changed.tar");
         change(busybox_image(&busybox()).unwrap()).write_docker_archive(&archive, &name).unwrap();
         self.runtime.load_image(&archive, &name).await.unwrap();
         name
     }
 
-    /// A new folder on the node.
-    pub fn folder(&self, name: &str) -> PathBuf {
-        let folder = self.fixture.folder.path().join(name);
-        std::fs::create_dir_all(&folder).unwrap();
-        folder
+    /// A new directory on the node.
+    pub fn dir(&self, name: &str) -> PathBuf {
+        let dir = self.fixture.dir.path().join(name);
+        std::fs::create_dir_all(&dir).unwrap();
+        dir
     }
 
     pub async fn start(&self, container: &ContainerConfig) -> String {
@@ -79,10 +79,10 @@ pub fn mount(host_path: impl AsRef<Path>, container_path: &str) -> Mount {
 pub struct Tmpfs(pub PathBuf);
 
 impl Tmpfs {
-    pub fn at(folder: PathBuf) -> Tmpfs {
-        std::fs::create_dir_all(&folder).unwrap();
-        nix::mount::mount(Some("test"), &folder, Some("tmpfs"), nix::mount::MsFlags::empty(), None::<&str>).unwrap();
-        Tmpfs(folder)
+    pub fn at(dir: PathBuf) -> Tmpfs {
+        std::fs::create_dir_all(&dir).unwrap();
+        nix::mount::mount(Some("test"), &dir, Some("tmpfs"), nix::mount::MsFlags::empty(), None::<&str>).unwrap();
+        Tmpfs(dir)
     }
 }
 

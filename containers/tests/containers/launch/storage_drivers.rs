@@ -20,7 +20,7 @@ fn driver(node: &Path, script: &str) -> ContainerConfig {
 #[tokio::test]
 async fn a_driver_mounts_a_disk_for_other_containers_and_unmounts_it_after_a_restart() {
     let pod = Pod::new().await;
-    let node = Tmpfs::at(pod.folder("kubelet"));
+    let node = Tmpfs::at(pod.dir("kubelet"));
     // The loop device is freed with its last mount.
     let publish = "truncate -s 4M disk; mke2fs -F disk > /dev/null; mkdir staged published read-only; touch raw
         mount -t ext4 -o loop disk staged; echo stored > staged/file

@@ -13,14 +13,14 @@ use tokio::{
 
 use crate::pulls::{
     Content, Node, assert_contains, closed_port, good_registry, registry,
-    server::{Answer, Server},
+    server::{RegistryResponse, Server},
 };
 
 /// Never looked up: `hosts.toml` or a proxy leads to the test's server.
 const NAME: &str = "registry.test";
 
 /// What `openssl req -x509` makes.
-fn authority(name: &str, last_year: i32) -> CertifiedIssuer<'static, KeyPair> {
+fn ca(name: &str, last_year: i32) -> CertifiedIssuer<'static, KeyPair> {
     let mut parameters = CertificateParams::new([name.to_owned()]).unwrap();
     parameters.distinguished_name.push(rcgen::DnType::CommonName, name);
     parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -28,23 +28,23 @@ fn authority(name: &str, last_year: i32) -> CertifiedIssuer<'static, KeyPair> {
     CertifiedIssuer::self_signed(parameters, KeyPair::generate().unwrap()).unwrap()
 }
 
-fn signed(name: &str, authority: &CertifiedIssuer<'_, KeyPair>) -> (rcgen::Certificate, KeyPair) {
+fn signed(name: &str, ca: &CertifiedIssuer<'_, KeyPair>) -> (rcgen::Certificate, KeyPair) {
     let key = KeyPair::generate().unwrap();
-    (CertificateParams::new([name.to_owned()]).unwrap().signed_by(&key, authority).unwrap(), key)
+    (CertificateParams::new([name.to_owned()]).unwrap().signed_by(&key, ca).unwrap(), key)
 }
 
 fn tls_registry(certificate: &rcgen::Certificate, key: &KeyPair, clients: Option<&rcgen::Certificate>) -> Server {
     let provider = Arc::new(default_provider());
-    let verifier = clients.map_or_else(WebPkiClientVerifier::no_client_auth, |authority| {
+    let verifier = clients.map_or_else(WebPkiClientVerifier::no_client_auth, |ca| {
         let mut roots = RootCertStore::empty();
-        roots.add(authority.der().clone()).unwrap();
+        roots.add(ca.der().clone()).unwrap();
         WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone()).build().unwrap()
     });
     let builder = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
     let tls = builder.with_client_cert_verifier(verifier).with_single_cert(vec![certificate.der().clone()], key).unwrap();
     let content = Content::new();
-    Server::start_with(Some(tls), move |request| content.answer(request))
+    Server::start_with(Some(tls), move |request| content.respond(request))
 }
 
 /// Connects clients that ask for the registry with the login `me:hush` to `target`.
@@ -75,7 +75,7 @@ async fn a_self_signed_certificate_works_once_it_is_trusted() {
         ("127.0.0.1", 2001, Some("expired")),
         ("other", 4000, Some("cannot validate certificate for 127.0.0.1")),
     ] {
-        let own = authority(name, last_year);
+        let own = ca(name, last_year);
         let server = tls_registry(own.as_ref(), own.key(), None);
         let node = Node::new();
         let settings = format!("server = 'https://{}'\nca = 'ca.crt'", server.address);
@@ -85,8 +85,8 @@ async fn a_self_signed_certificate_works_once_it_is_trusted() {
             Some(problem) => assert_contains(&node.refusal(NAME).await, problem),
             None => {
                 node.pull(NAME).await.unwrap();
-                node.configure(NAME, "ca.crt", &authority(name, last_year).pem());
-                assert_contains(&node.refusal(NAME).await, "signed by an unknown authority");
+                node.configure(NAME, "ca.crt", &ca(name, last_year).pem());
+                assert_contains(&node.refusal(NAME).await, "signed by an unknown CA");
             }
         }
         node.configure(NAME, "hosts.toml", &format!("{settings}\nskip_verify = true"));
@@ -96,9 +96,9 @@ async fn a_self_signed_certificate_works_once_it_is_trusted() {
 
 #[tokio::test]
 async fn dockers_certificate_files_and_a_proxy_are_used() {
-    let (authority, other) = (authority("authority", 4000), authority("other", 4000));
-    let (certificate, key) = signed(NAME, &authority);
-    let server = tls_registry(&certificate, &key, Some(authority.as_ref()));
+    let (ca, other) = (ca("authority", 4000), ca("other", 4000));
+    let (certificate, key) = signed(NAME, &ca);
+    let server = tls_registry(&certificate, &key, Some(ca.as_ref()));
     let proxy = start_proxy(server.address).await;
     let mut node = Node::new();
     node.options.proxies.https = format!("http://me:wrong@{proxy}");
@@ -108,8 +108,8 @@ async fn dockers_certificate_files_and_a_proxy_are_used() {
     assert_contains(&node.refusal(NAME).await, "certs.d/registry.test/ca.crt on the node");
     let file = node.configure(NAME, "ca.crt", "no certificate");
     assert_contains(&node.refusal(NAME).await, &format!("{} has no certificate", file.display()));
-    node.configure(NAME, "ca.crt", &authority.pem());
-    for (file, issuer) in [("a", &other), ("b", &authority)] {
+    node.configure(NAME, "ca.crt", &ca.pem());
+    for (file, issuer) in [("a", &other), ("b", &ca)] {
         let (certificate, key) = signed("node", issuer);
         node.configure(NAME, &format!("{file}.cert"), &certificate.pem());
         node.configure(NAME, &format!("{file}.key"), &key.serialize_pem());
@@ -119,7 +119,7 @@ async fn dockers_certificate_files_and_a_proxy_are_used() {
 
 #[tokio::test]
 async fn an_insecure_registry_may_have_any_certificate_or_none() {
-    let own = authority("other", 2001);
+    let own = ca("other", 2001);
     let proxy = start_proxy(tls_registry(own.as_ref(), own.key(), None).address).await;
     let plain = good_registry();
     let (_socket, closed) = closed_port();
@@ -139,7 +139,7 @@ async fn an_insecure_registry_may_have_any_certificate_or_none() {
 #[tokio::test]
 async fn each_request_goes_to_the_first_host_that_can_answer_it() {
     let (_socket, closed) = closed_port();
-    let mirror = registry(|content, request| content.is_layer(request).then(|| Answer::new(500, "")));
+    let mirror = registry(|content, request| content.is_layer(request).then(|| RegistryResponse::new(500, "")));
     let server = good_registry();
     let node = Node::new();
     let (mirror_address, server_address) = (mirror.address, server.address);
@@ -168,7 +168,7 @@ async fn each_request_goes_to_the_first_host_that_can_answer_it() {
 async fn the_mirrors_of_the_flag_are_asked_first_and_named_in_errors() {
     let (_socket, closed) = closed_port();
     let mut node = Node::new();
-    let empty = registry(|_, _| Some(Answer::new(404, "")));
+    let empty = registry(|_, _| Some(RegistryResponse::new(404, "")));
     node.options.mirrors.insert(closed.to_string(), vec![empty.address.to_string()]);
     assert_contains(&node.refusal(closed).await, &format!("(mirror: {} answered 404 Not Found)", empty.address));
     node.options.mirrors.insert(closed.to_string(), vec![good_registry().address.to_string()]);

@@ -9,7 +9,7 @@ use trireme_containers::{image::ImageError, runtime::RegistryCredentials};
 
 use crate::pulls::{
     Node, assert_contains, good_registry, registry,
-    server::{Answer, Request, Server},
+    server::{RegistryResponse, Request, Server},
 };
 
 /// `user:right`.
@@ -30,26 +30,33 @@ fn challenge(tokens: &Server) -> String {
 fn guarded_registry(tokens: &Server) -> Server {
     let challenge = challenge(tokens);
     registry(move |_, request| {
-        (request.header("authorization") != "Bearer good").then(|| Answer::new(401, "").header("www-authenticate", &challenge))
+        (request.header("authorization") != "Bearer good")
+            .then(|| RegistryResponse::new(401, "").header("www-authenticate", &challenge))
     })
 }
 
-fn token_if(is_allowed: bool) -> Answer {
-    if is_allowed { Answer::new(200, r#"{"token": "good"}"#) } else { Answer::new(401, r#"{"details": "incorrect password"}"#) }
+fn token_if(is_allowed: bool) -> RegistryResponse {
+    if is_allowed {
+        RegistryResponse::new(200, r#"{"token": "good"}"#)
+    } else {
+        RegistryResponse::new(401, r#"{"details": "incorrect password"}"#)
+    }
 }
 
 #[tokio::test]
 async fn a_token_that_expires_during_a_pull_is_replaced() {
     let current = Arc::new(AtomicUsize::new(0));
     let issued = current.clone();
-    let tokens = Server::start(move |_| Answer::new(200, format!(r#"{{"access_token": "{}"}}"#, issued.load(Ordering::Relaxed))));
+    let tokens = Server::start(move |_| {
+        RegistryResponse::new(200, format!(r#"{{"access_token": "{}"}}"#, issued.load(Ordering::Relaxed)))
+    });
     let challenge = challenge(&tokens);
     let server = registry(move |_, request| {
         if request.header("authorization") == format!("Bearer {}", current.load(Ordering::Relaxed)) {
             current.fetch_add(1, Ordering::Relaxed);
             return None;
         }
-        Some(Answer::new(401, "").header("www-authenticate", &challenge))
+        Some(RegistryResponse::new(401, "").header("www-authenticate", &challenge))
     });
     Node::new().pull(server.address).await.unwrap();
     let targets: Vec<String> = tokens.take_requests().into_iter().map(|request| request.target).collect();
@@ -59,7 +66,7 @@ async fn a_token_that_expires_during_a_pull_is_replaced() {
 #[tokio::test]
 async fn logins_are_tried_in_order_and_the_first_refusal_is_reported() {
     let tokens = Server::start(|request| match request.header("authorization") {
-        "" => Answer::new(200, r#"{"token": "anonymous"}"#),
+        "" => RegistryResponse::new(200, r#"{"token": "anonymous"}"#),
         login => token_if(login == RIGHT),
     });
     let server = guarded_registry(&tokens);
@@ -71,7 +78,7 @@ async fn logins_are_tried_in_order_and_the_first_refusal_is_reported() {
 
 #[tokio::test]
 async fn a_token_service_that_is_down_is_no_refusal() {
-    let tokens = Server::start(|_| Answer::new(503, ""));
+    let tokens = Server::start(|_| RegistryResponse::new(503, ""));
     let error = node_with(&[("user", "right")]).pull(guarded_registry(&tokens).address).await.unwrap_err();
     assert!(matches!(&error, ImageError::Unreachable(text) if text.contains("503 Service Unavailable")), "{error}");
     assert_eq!(tokens.take_requests().len(), 5);
@@ -83,7 +90,7 @@ async fn token_services_may_know_only_oauth() {
         "POST" => token_if(
             ["password&username=user&password=a%26b", "refresh_token=kept"].iter().any(|end| request.body.ends_with(end)),
         ),
-        _ => Answer::new(405, ""),
+        _ => RegistryResponse::new(405, ""),
     });
     let server = guarded_registry(&tokens);
     for login in [("user", "a&b"), ("", "kept")] {
@@ -97,8 +104,8 @@ async fn the_password_does_not_follow_a_redirect() {
     for target in [good_registry(), guarded_registry(&tokens)] {
         let address = target.address;
         let server = Server::start(move |request| match request.header("authorization") {
-            RIGHT => Answer::new(307, "").header("location", format!("http://{address}{}", request.target)),
-            _ => Answer::new(401, "").header("www-authenticate", "Basic realm=\"test\""),
+            RIGHT => RegistryResponse::new(307, "").header("location", format!("http://{address}{}", request.target)),
+            _ => RegistryResponse::new(401, "").header("www-authenticate", "Basic realm=\"test\""),
         });
         node_with(&[("user", "right")]).pull(server.address).await.unwrap();
         let requests = [target.take_requests(), tokens.take_requests()].concat();

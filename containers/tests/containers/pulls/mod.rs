@@ -17,11 +17,11 @@ use trireme_containers::{
     runtime::RegistryCredentials,
 };
 
-use self::server::{Answer, Request, Server};
+use self::server::{RegistryResponse, Request, Server};
 
 /// A node with an empty store.
 struct Node {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     store: ImageStore,
     options: RegistryOptions,
     logins: Vec<RegistryCredentials>,
@@ -29,10 +29,10 @@ struct Node {
 
 impl Node {
     fn new() -> Node {
-        let folder = tempfile::tempdir().unwrap();
-        let store = ImageStore::open(&folder.path().join("store"), "node-1").unwrap();
-        let options = RegistryOptions { config_folders: vec![folder.path().join("certs.d")], ..RegistryOptions::default() };
-        Node { folder, store, options, logins: Vec::new() }
+        let dir = tempfile::tempdir().unwrap();
+        let store = ImageStore::open(&dir.path().join("store"), "node-1").unwrap();
+        let options = RegistryOptions { config_dirs: vec![dir.path().join("certs.d")], ..RegistryOptions::default() };
+        Node { dir, store, options, logins: Vec::new() }
     }
 
     async fn pull(&self, registry: impl std::fmt::Display) -> Result<ImageRecord, ImageError> {
@@ -45,10 +45,10 @@ impl Node {
 
     /// Writes a file of a registry's settings.
     fn configure(&self, registry: &str, name: &str, text: &str) -> PathBuf {
-        let folder = self.options.config_folders[0].join(registry);
-        fs::create_dir_all(&folder).unwrap();
-        fs::write(folder.join(name), text).unwrap();
-        folder.join(name)
+        let dir = self.options.config_dirs[0].join(registry);
+        fs::create_dir_all(&dir).unwrap();
+        fs::write(dir.join(name), text).unwrap();
+        dir.join(name)
     }
 }
 
@@ -65,13 +65,13 @@ impl Content {
     fn new() -> Content {
         let noise: Vec<u8> = (0..8192_u32).flat_map(|number| Sha256::digest(number.to_le_bytes())).collect();
         let layer = LayerBuilder::default().file("noise", &noise, 0o644).unwrap().finish().unwrap();
-        let folder = tempfile::tempdir().unwrap();
-        ImageBuilder::default().layer(layer).write_layout(folder.path(), "app").unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        ImageBuilder::default().layer(layer).write_layout(dir.path(), "app").unwrap();
         let mut content = Content { blobs: HashMap::new(), tagged: String::new(), layer: String::new() };
-        for blob in fs::read_dir(folder.path().join("blobs/sha256")).unwrap() {
+        for blob in fs::read_dir(dir.path().join("blobs/sha256")).unwrap() {
             content.add(&fs::read(blob.unwrap().path()).unwrap());
         }
-        let index: Value = serde_json::from_slice(&fs::read(folder.path().join("index.json")).unwrap()).unwrap();
+        let index: Value = serde_json::from_slice(&fs::read(dir.path().join("index.json")).unwrap()).unwrap();
         content.tagged = index["manifests"][0]["digest"].as_str().unwrap().to_owned();
         content.layer = content.blobs.iter().max_by_key(|(_, blob)| blob.len()).unwrap().0.clone();
         content
@@ -92,22 +92,22 @@ impl Content {
     }
 
     /// What a good registry answers.
-    fn answer(&self, request: &Request) -> Answer {
+    fn respond(&self, request: &Request) -> RegistryResponse {
         let name = request.target.split('?').next().unwrap().rsplit('/').next().unwrap();
         let digest = if name.starts_with("sha256:") { name } else { &self.tagged };
-        let Some(blob) = self.blobs.get(digest) else { return Answer::new(404, "") };
+        let Some(blob) = self.blobs.get(digest) else { return RegistryResponse::new(404, "") };
         match request.header("range").strip_prefix("bytes=").map(|range| range.trim_end_matches('-').parse::<usize>().unwrap()) {
-            Some(first) => Answer::new(206, &blob[first..])
+            Some(first) => RegistryResponse::new(206, &blob[first..])
                 .header("content-range", format!("bytes {first}-{}/{}", blob.len() - 1, blob.len())),
-            None => Answer::new(200, &blob[..]).header("docker-content-digest", digest),
+            None => RegistryResponse::new(200, &blob[..]).header("docker-content-digest", digest),
         }
     }
 }
 
-/// A registry with the usual image, whose answers `change` may replace.
-fn registry(change: impl Fn(&Content, &Request) -> Option<Answer> + Send + Sync + 'static) -> Server {
+/// A registry with the usual image, whose responses `change` may replace.
+fn registry(change: impl Fn(&Content, &Request) -> Option<RegistryResponse> + Send + Sync + 'static) -> Server {
     let content = Content::new();
-    Server::start(move |request| change(&content, request).unwrap_or_else(|| content.answer(request)))
+    Server::start(move |request| change(&content, request).unwrap_or_else(|| content.respond(request)))
 }
 
 fn good_registry() -> Server {

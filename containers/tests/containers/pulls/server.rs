@@ -1,4 +1,4 @@
-//! A small HTTP server whose answers a test decides, down to where a connection ends.
+//! A small HTTP server whose responses a test decides, down to where a connection ends.
 
 use std::{
     collections::HashMap,
@@ -27,7 +27,7 @@ impl Request {
 }
 
 #[derive(Default)]
-pub struct Answer {
+pub struct RegistryResponse {
     pub status: u16,
     pub headers: Vec<(&'static str, String)>,
     pub body: Vec<u8>,
@@ -37,12 +37,12 @@ pub struct Answer {
     pub gate: Option<std::sync::mpsc::Receiver<()>>,
 }
 
-impl Answer {
-    pub fn new(status: u16, body: impl Into<Vec<u8>>) -> Answer {
-        Answer { status, body: body.into(), ..Answer::default() }
+impl RegistryResponse {
+    pub fn new(status: u16, body: impl Into<Vec<u8>>) -> RegistryResponse {
+        RegistryResponse { status, body: body.into(), ..RegistryResponse::default() }
     }
 
-    pub fn header(mut self, name: &'static str, value: impl Into<String>) -> Answer {
+    pub fn header(mut self, name: &'static str, value: impl Into<String>) -> RegistryResponse {
         self.headers.push((name, value.into()));
         self
     }
@@ -54,11 +54,14 @@ pub struct Server {
 }
 
 impl Server {
-    pub fn start(handler: impl Fn(&Request) -> Answer + Send + Sync + 'static) -> Server {
+    pub fn start(handler: impl Fn(&Request) -> RegistryResponse + Send + Sync + 'static) -> Server {
         Server::start_with(None, handler)
     }
 
-    pub fn start_with(tls: Option<ServerConfig>, handler: impl Fn(&Request) -> Answer + Send + Sync + 'static) -> Server {
+    pub fn start_with(
+        tls: Option<ServerConfig>,
+        handler: impl Fn(&Request) -> RegistryResponse + Send + Sync + 'static,
+    ) -> Server {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let server = Server { address: listener.local_addr().unwrap(), requests: Arc::default() };
         let requests = server.requests.clone();
@@ -86,26 +89,26 @@ impl Server {
     }
 }
 
-fn serve(stream: impl Read + Write, handler: &dyn Fn(&Request) -> Answer) -> io::Result<()> {
+fn serve(stream: impl Read + Write, handler: &dyn Fn(&Request) -> RegistryResponse) -> io::Result<()> {
     let mut stream = BufReader::new(stream);
     if !stream.fill_buf()?.first().is_some_and(u8::is_ascii_uppercase) {
         return stream.get_mut().write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n");
     }
     let request = read_request(&mut stream)?;
-    let answer = handler(&request);
+    let response = handler(&request);
     let stream = stream.get_mut();
-    let headers: String = answer.headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
+    let headers: String = response.headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
     write!(
         stream,
         "HTTP/1.1 {} X\r\nconnection: close\r\ncontent-length: {}\r\n{headers}\r\n",
-        answer.status,
-        answer.body.len()
+        response.status,
+        response.body.len()
     )?;
     if request.method != "HEAD" {
-        let body = &answer.body[..answer.cut_after.unwrap_or(usize::MAX).min(answer.body.len())];
+        let body = &response.body[..response.cut_after.unwrap_or(usize::MAX).min(response.body.len())];
         let (first, second) = body.split_at(body.len() / 2);
         stream.write_all(first)?;
-        if let Some(gate) = answer.gate {
+        if let Some(gate) = response.gate {
             gate.recv().map_err(io::Error::other)?;
         }
         stream.write_all(second)?;

@@ -11,7 +11,7 @@ use trireme_containers::image::{ImageError, ImageStore};
 
 use crate::pulls::{
     Content, Node, assert_contains, closed_port, good_registry, registry,
-    server::{Answer, Server},
+    server::{RegistryResponse, Server},
 };
 
 #[tokio::test]
@@ -30,7 +30,7 @@ async fn an_image_that_is_there_costs_one_head_request() {
 #[tokio::test]
 async fn a_registry_need_not_answer_head_requests() {
     for status in [200, 404, 405] {
-        let server = registry(move |_, request| (request.method == "HEAD").then(|| Answer::new(status, "")));
+        let server = registry(move |_, request| (request.method == "HEAD").then(|| RegistryResponse::new(status, "")));
         Node::new().pull(server.address).await.unwrap();
     }
 }
@@ -39,10 +39,10 @@ async fn a_registry_need_not_answer_head_requests() {
 async fn passing_failures_are_retried() {
     let count = AtomicUsize::new(0);
     let server = registry(move |content, request| match count.fetch_add(1, Ordering::Relaxed) {
-        0 => Some(Answer::new(429, "").header("retry-after", "1")),
-        2 => Some(Answer::new(503, "")),
-        4 => Some(Answer { cut_after: Some(5), ..content.answer(request) }),
-        6 => Some(Answer::new(502, "")),
+        0 => Some(RegistryResponse::new(429, "").header("retry-after", "1")),
+        2 => Some(RegistryResponse::new(503, "")),
+        4 => Some(RegistryResponse { cut_after: Some(5), ..content.respond(request) }),
+        6 => Some(RegistryResponse::new(502, "")),
         _ => None,
     });
     Node::new().pull(server.address).await.unwrap();
@@ -51,7 +51,7 @@ async fn passing_failures_are_retried() {
 
 #[tokio::test]
 async fn a_layer_is_resumed_where_the_connection_has_ended() {
-    let server = registry(|content, request| Some(Answer { cut_after: Some(32 << 10), ..content.answer(request) }));
+    let server = registry(|content, request| Some(RegistryResponse { cut_after: Some(32 << 10), ..content.respond(request) }));
     Node::new().pull(server.address).await.unwrap();
     let ranges: Vec<String> = server.take_requests().iter().skip(3).map(|request| request.header("range").to_owned()).collect();
     assert_eq!(ranges[..3], ["", "bytes=32768-", "bytes=65536-"]);
@@ -59,7 +59,9 @@ async fn a_layer_is_resumed_where_the_connection_has_ended() {
     let count = AtomicUsize::new(0);
     let ignores_ranges = registry(move |content, request| {
         let cut_after = (content.is_layer(request) && count.fetch_add(1, Ordering::Relaxed) == 0).then_some(100_000);
-        content.is_layer(request).then(|| Answer { cut_after, ..Answer::new(200, &content.blobs[&content.layer][..]) })
+        content
+            .is_layer(request)
+            .then(|| RegistryResponse { cut_after, ..RegistryResponse::new(200, &content.blobs[&content.layer][..]) })
     });
     Node::new().pull(ignores_ranges.address).await.unwrap();
 }
@@ -69,19 +71,19 @@ async fn a_layer_that_does_not_arrive_whole_leaves_nothing() {
     let stuck = registry(|content, request| {
         content
             .is_layer(request)
-            .then(|| Answer { cut_after: Some(1000), ..Answer::new(200, &content.blobs[&content.layer][..]) })
+            .then(|| RegistryResponse { cut_after: Some(1000), ..RegistryResponse::new(200, &content.blobs[&content.layer][..]) })
     });
     // The time in a gzip header changes the blob's digest, but not the layer's.
     let changed = registry(|content, request| {
-        let mut answer = content.is_layer(request).then(|| content.answer(request))?;
-        answer.body[4] ^= 1;
-        Some(answer)
+        let mut response = content.is_layer(request).then(|| content.respond(request))?;
+        response.body[4] ^= 1;
+        Some(response)
     });
     for (server, expected) in [(stuck, "after 1000 of "), (changed, "its content has digest sha256:")] {
         let node = Node::new();
         assert_contains(&node.refusal(server.address).await, expected);
-        for folder in ["layers", "temporary", "downloads"] {
-            assert_eq!(node.folder.path().join("store").join(folder).read_dir().unwrap().count(), 0, "{folder}");
+        for dir in ["layers", "temporary", "downloads"] {
+            assert_eq!(node.dir.path().join("store").join(dir).read_dir().unwrap().count(), 0, "{dir}");
         }
     }
 }
@@ -91,10 +93,10 @@ async fn nodes_that_share_a_store_download_a_layer_once_and_both_see_the_progres
     let (open, gate) = std::sync::mpsc::channel();
     let gate = Mutex::new(Some(gate));
     let server = registry(move |content, request| {
-        content.is_layer(request).then(|| Answer { gate: gate.lock().take(), ..content.answer(request) })
+        content.is_layer(request).then(|| RegistryResponse { gate: gate.lock().take(), ..content.respond(request) })
     });
     let node = Node::new();
-    let other = ImageStore::open(&node.folder.path().join("store"), "node-2").unwrap();
+    let other = ImageStore::open(&node.dir.path().join("store"), "node-2").unwrap();
     let reference = format!("{}/team/app:1", server.address);
     let watching = async {
         let is_half = |store: &ImageStore| store.pull_progress(&reference).is_some_and(|at| at.done_bytes == at.total_bytes / 2);
@@ -119,7 +121,7 @@ async fn nested_indexes_are_followed_to_this_machines_image() {
     );
     content.tag_index(&json!([{ "digest": content.tagged }]));
     let outer = content.tagged.clone();
-    let server = Server::start(move |request| content.answer(request));
+    let server = Server::start(move |request| content.respond(request));
     let pulled = Node::new().pull(server.address).await.unwrap();
     assert!(pulled.references.contains(&format!("{}/team/app@{outer}", server.address)), "{pulled:?}");
 }
@@ -130,14 +132,15 @@ async fn errors_name_the_host_and_the_first_cause() {
     let (_socket, closed) = closed_port();
     assert_contains(&node.refusal(closed).await, &format!("failed to connect to https://{closed}: Connection refused"));
 
-    let missing =
-        registry(|_, _| Some(Answer::new(404, r#"{"errors": [{"code": "MANIFEST_UNKNOWN", "message": "manifest unknown"}]}"#)));
+    let missing = registry(|_, _| {
+        Some(RegistryResponse::new(404, r#"{"errors": [{"code": "MANIFEST_UNKNOWN", "message": "manifest unknown"}]}"#))
+    });
     assert_contains(
         &node.refusal(missing.address).await,
         &format!("{} answered 404 Not Found: manifest unknown", missing.address),
     );
 
-    let limited = registry(|_, _| Some(Answer::new(429, "").header("retry-after", "21600")));
+    let limited = registry(|_, _| Some(RegistryResponse::new(429, "").header("retry-after", "21600")));
     let error = node.pull(limited.address).await.unwrap_err();
     assert!(
         matches!(&error, ImageError::Unreachable(text) if text.ends_with("429 Too Many Requests (retry after 21600 s)")),
@@ -145,11 +148,12 @@ async fn errors_name_the_host_and_the_first_cause() {
     );
     assert_eq!(limited.take_requests().len(), 1);
 
-    let object_store = Server::start(|request| Answer::new(403, format!("<Error>{}</Error>", request.target)));
+    let object_store = Server::start(|request| RegistryResponse::new(403, format!("<Error>{}</Error>", request.target)));
     for address in [object_store.address, closed] {
         let signed = format!("http://{address}/blob?signature=hush");
-        let server =
-            registry(move |content, request| content.is_layer(request).then(|| Answer::new(307, "").header("location", &signed)));
+        let server = registry(move |content, request| {
+            content.is_layer(request).then(|| RegistryResponse::new(307, "").header("location", &signed))
+        });
         let refusal = node.refusal(server.address).await;
         assert!(refusal.contains(&address.to_string()) && !refusal.contains("hush"), "{refusal}");
     }

@@ -1,4 +1,4 @@
-//! Remembers the answers of an authentication server.
+//! Remembers the responses of an authentication server.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -24,7 +24,7 @@ pub type Key = Vec<u8>;
 
 /// With only the headers that the gateway uses.
 #[derive(Clone)]
-pub struct Answer {
+pub struct AuthResponse {
     pub status: StatusCode,
     pub headers: HeaderMap,
 }
@@ -38,7 +38,7 @@ pub struct AuthCache {
 #[derive(Default)]
 struct Entries {
     /// With the time at which each expires.
-    answers: HashMap<Key, (Answer, Instant)>,
+    responses: HashMap<Key, (AuthResponse, Instant)>,
     bytes: usize,
 }
 
@@ -47,7 +47,8 @@ impl AuthCache {
         AuthCache { key, lifetimes, entries: Mutex::default() }
     }
 
-    /// `None` for a request that lacks all parts of the key. Such requests have nothing in common, so one must not let the others in.
+    /// `None` for a request that lacks all parts of the key. Such requests have nothing in common, so one must not let the others
+    /// in.
     pub fn key(&self, facts: &Facts<'_>) -> Option<Key> {
         let filled = Some(self.key.bytes(facts)).filter(|filled| !filled.is_empty())?;
         let mut digest = Context::new(&SHA256);
@@ -57,25 +58,25 @@ impl AuthCache {
         Some(digest.finish().as_ref().to_vec())
     }
 
-    pub fn get(&self, key: &Key) -> Option<Answer> {
+    pub fn get(&self, key: &Key) -> Option<AuthResponse> {
         let entries = self.entries.lock();
-        entries.answers.get(key).filter(|(_, expires)| Instant::now() < *expires).map(|(answer, _)| answer.clone())
+        entries.responses.get(key).filter(|(_, expires)| Instant::now() < *expires).map(|(response, _)| response.clone())
     }
 
     /// As in nginx, a response that sets a cookie or forbids caching is not kept. `all` are its headers.
-    pub fn put(&self, key: Key, answer: &Answer, all: &HeaderMap) {
+    pub fn put(&self, key: Key, response: &AuthResponse, all: &HeaderMap) {
         let forbids = |item: &str| ["no-cache", "no-store", "private"].iter().any(|word| item.eq_ignore_ascii_case(word));
-        let lifetime = self.lifetimes.iter().find(|(code, _)| answer.status == *code);
+        let lifetime = self.lifetimes.iter().find(|(code, _)| response.status == *code);
         let Some((_, milliseconds)) = lifetime else { return };
         if all.contains_key(SET_COOKIE) || items(all, &CACHE_CONTROL, ',').any(forbids) {
             return;
         }
-        let bytes = ENTRY_BYTES + answer.headers.values().map(|value| value.len()).sum::<usize>();
+        let bytes = ENTRY_BYTES + response.headers.values().map(|value| value.len()).sum::<usize>();
         let mut entries = self.entries.lock();
         if entries.bytes + bytes > LIMIT_BYTES {
             *entries = Entries::default();
         }
         entries.bytes += bytes;
-        entries.answers.insert(key, (answer.clone(), Instant::now() + Duration::from_millis(*milliseconds)));
+        entries.responses.insert(key, (response.clone(), Instant::now() + Duration::from_millis(*milliseconds)));
     }
 }

@@ -56,7 +56,7 @@ fn granted(cors: &Cors, origin: &HeaderValue, request: &HeaderMap, is_preflight:
     if cors.allows_credentials {
         granted.insert(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
     }
-    // With credentials, browsers take no `*`. So the answer is what was asked for.
+    // With credentials, browsers take no `*`. So the response is what was asked for.
     let mut list = |name: HeaderName, items: &[String], asked: Option<&HeaderValue>| {
         let value = if has_star(items) { asked.cloned() } else { HeaderValue::try_from(items.join(", ")).ok() };
         granted.extend(value.filter(|value| !value.is_empty()).map(|value| (name, value)));

@@ -20,13 +20,13 @@ pub struct Child {
 }
 
 impl Child {
-    pub fn start(command: &[OsString], folder: &Path) -> io::Result<Child> {
+    pub fn start(command: &[OsString], dir: &Path) -> io::Result<Child> {
         let (program, arguments) = command.split_first().ok_or_else(|| io::Error::other("the gateway's command is empty"))?;
         let mut command = Command::new(program);
         command
             .arg0("trireme")
             .args(arguments)
-            .arg(std::path::absolute(folder)?)
+            .arg(std::path::absolute(dir)?)
             .current_dir("/")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped());

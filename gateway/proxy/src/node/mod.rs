@@ -25,7 +25,7 @@ use trireme_containers::{files::write_unsynced, network::NetworkError};
 use trireme_controlloop::{EventKind, Informer, Informers, ObjectKey, Recorder, meta::name};
 use trireme_network::{AvoidedReceiver, gateway_address, services::ThisNode};
 use trireme_placement::traffic::{gateway_addresses, has_own_gateway_addresses};
-use trireme_transport::certificates::create_private_folder;
+use trireme_transport::certificates::create_private_dir;
 
 use self::{child::Child, table::Table};
 use crate::messages::{Settings, current_proxy_file};
@@ -40,8 +40,8 @@ const METRICS_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct GatewayConfig {
     pub node_name: String,
     /// Only for the gateway.
-    pub folder: PathBuf,
-    /// Runs [`crate::proxy::Proxy`]. The folder is added.
+    pub dir: PathBuf,
+    /// Runs [`crate::proxy::Proxy`]. The directory is added.
     pub command: Vec<OsString>,
     pub writes_access_log: bool,
     pub avoided: AvoidedReceiver,
@@ -108,8 +108,8 @@ pub async fn run(informers: &Informers, config: GatewayConfig, recorder: Recorde
 ///
 /// # Errors
 /// When the kernel refuses it.
-pub async fn remove(folder: &Path) -> Result<(), NetworkError> {
-    match std::fs::remove_file(current_proxy_file(folder)) {
+pub async fn remove(dir: &Path) -> Result<(), NetworkError> {
+    match std::fs::remove_file(current_proxy_file(dir)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(NetworkError::io("cannot stop the gateway")(error)),
         Ok(()) => gateway_address::set_addresses(&[]).await,
@@ -202,7 +202,7 @@ impl Gateway {
     /// The addresses stay for the connections that are still open.
     fn stop(&mut self) -> io::Result<()> {
         self.child = None;
-        let file = current_proxy_file(&self.config.folder);
+        let file = current_proxy_file(&self.config.dir);
         if std::fs::read(&file).is_ok_and(|current| !current.is_empty()) {
             write_unsynced(&file, b"")?;
         }
@@ -211,9 +211,9 @@ impl Gateway {
 }
 
 fn start(config: &GatewayConfig) -> io::Result<Child> {
-    create_private_folder(&config.folder).map_err(io::Error::other)?;
+    create_private_dir(&config.dir).map_err(io::Error::other)?;
     if let Err(error) = gateway_address::pass_on_waiting_connections() {
         tracing::info!(%error, "the kernel is older than Linux 5.14; a restart of the agent may reset a few new connections");
     }
-    Child::start(&config.command, &config.folder)
+    Child::start(&config.command, &config.dir)
 }

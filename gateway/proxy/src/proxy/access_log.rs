@@ -65,13 +65,13 @@ struct Buffer {
     ending: (i64, String),
 }
 
-pub fn path_in(folder: &Path) -> PathBuf {
-    folder.join("access.log")
+pub fn path_in(dir: &Path) -> PathBuf {
+    dir.join("access.log")
 }
 
 impl AccessLog {
-    pub fn start(folder: &Path, clock: Arc<dyn Clock>, metrics: Arc<Metrics>) -> io::Result<AccessLog> {
-        let path = path_in(folder);
+    pub fn start(dir: &Path, clock: Arc<dyn Clock>, metrics: Arc<Metrics>) -> io::Result<AccessLog> {
+        let path = path_in(dir);
         let dropped_lines = metrics.dropped_log_lines.clone();
         let queue = LogQueue::start(QUEUE, move |lines| {
             if append(&path, lines).is_err() {
@@ -110,8 +110,8 @@ impl AccessLog {
     }
 }
 
-/// The file is opened each time, as an older proxy may write and rotate it too. If that one runs as root, it creates files that this one
-/// can only rotate away.
+/// The file is opened each time, as an older proxy may write and rotate it too. If that one runs as root, it creates files that
+/// this one can only rotate away.
 fn append(path: &Path, lines: &[u8]) -> io::Result<()> {
     let open = || OpenOptions::new().create(true).append(true).mode(0o600).open(path);
     match open() {

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     filters::{
-        auth_cache::Answer,
+        auth_cache::AuthResponse,
         forwarded::{Forwarded, Hops},
         headers::{HeaderChanges, remove_all_spellings},
         locations::checked_path,
@@ -33,7 +33,7 @@ use crate::{
 
 /// The most that a server may take, even if the route allows its backend more.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The body of the answer is read only so that its connection can be used again.
+/// The body of the response is read only so that its connection can be used again.
 const IGNORED_BODY_BYTES: usize = 64 * 1024;
 
 /// What a request to an authentication server needs to know of the client's request.
@@ -64,18 +64,18 @@ pub async fn check(
     let mut asked = headers.clone();
     asked.remove(CONTENT_LENGTH);
     remove_claims(auth, headers);
-    let answer = answer(auth, asking, asked).await?;
-    let cookies = answer.headers.get_all(SET_COOKIE).iter().cloned();
+    let response = ask_auth_service(auth, asking, asked).await?;
+    let cookies = response.headers.get_all(SET_COOKIE).iter().cloned();
     if auth.always_sets_cookies {
         let add = cookies.map(|cookie| (SET_COOKIE, cookie)).collect();
         effects.response_changes.push(Cow::Owned(HeaderChanges { add, ..HeaderChanges::default() }));
     } else {
         effects.cookies_unless_error.extend(cookies);
     }
-    match (answer.status.as_u16(), &auth.sign_in) {
+    match (response.status.as_u16(), &auth.sign_in) {
         (200..300, _) => {
             for name in &auth.response_headers {
-                for value in answer.headers.get_all(name) {
+                for value in response.headers.get_all(name) {
                     headers.append(name, value.clone());
                 }
             }
@@ -83,11 +83,11 @@ pub async fn check(
         }
         (401, Some(sign_in)) => Err(Refusal::redirect(StatusCode::FOUND, Some(sign_in.url(asking.facts)))),
         (401, None) => {
-            let challenges = answer.headers.get_all(WWW_AUTHENTICATE).iter().map(|value| (WWW_AUTHENTICATE, value.clone()));
-            Err(Refusal { headers: challenges.collect(), ..answer.status.into() })
+            let challenges = response.headers.get_all(WWW_AUTHENTICATE).iter().map(|value| (WWW_AUTHENTICATE, value.clone()));
+            Err(Refusal { headers: challenges.collect(), ..response.status.into() })
         }
-        (403, _) => Err(answer.status.into()),
-        _ => Err(failure(format!("it has answered {}", answer.status))),
+        (403, _) => Err(response.status.into()),
+        _ => Err(failure(format!("it has answered {}", response.status))),
     }
 }
 
@@ -98,7 +98,7 @@ pub fn remove_claims(auth: &AuthRequest, headers: &mut HeaderMap) {
     }
 }
 
-async fn answer(auth: &AuthRequest, asking: Asking<'_>, headers: HeaderMap) -> Result<Answer, Refusal> {
+async fn ask_auth_service(auth: &AuthRequest, asking: Asking<'_>, headers: HeaderMap) -> Result<AuthResponse, Refusal> {
     let cache = auth.cache.as_ref().filter(|_| matches!(auth.method, Method::GET | Method::HEAD));
     let entry = cache.and_then(|cache| Some((cache, cache.key(asking.facts)?)));
     if let Some(known) = entry.as_ref().and_then(|(cache, key)| cache.get(key)) {
@@ -113,15 +113,15 @@ async fn answer(auth: &AuthRequest, asking: Asking<'_>, headers: HeaderMap) -> R
         tokio::spawn(timeout(limit, Limited::new(body, IGNORED_BODY_BYTES).collect()));
     }
     let is_used = |name: &_| auth.response_headers.contains(name) || [SET_COOKIE, WWW_AUTHENTICATE].contains(name);
-    let mut answer = Answer { status: response.status, headers: HeaderMap::new() };
+    let mut reply = AuthResponse { status: response.status, headers: HeaderMap::new() };
     for (name, value) in response.headers.iter().filter(|(name, _)| is_used(name)) {
-        // A copy, so that a cached answer does not keep the connection's whole buffer.
-        answer.headers.append(name, value.as_bytes().try_into().map_err(failure)?);
+        // A copy, so that a cached response does not keep the connection's whole buffer.
+        reply.headers.append(name, value.as_bytes().try_into().map_err(failure)?);
     }
     if let Some((cache, key)) = entry {
-        cache.put(key, &answer, &response.headers);
+        cache.put(key, &reply, &response.headers);
     }
-    Ok(answer)
+    Ok(reply)
 }
 
 fn head(auth: &AuthRequest, asking: Asking<'_>, headers: HeaderMap) -> Option<Parts> {

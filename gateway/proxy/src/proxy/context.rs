@@ -64,7 +64,7 @@ pub struct Context {
     pub route_own: fn(Arc<Client>, Parts) -> BoxFuture<'static, Response<BoxedBody>>,
     pub clock: Arc<dyn Clock>,
     /// For buffered bodies.
-    pub folder: PathBuf,
+    pub dir: PathBuf,
     pub metrics: Arc<Metrics>,
     pub unrouted: Arc<SourceState>,
     pub log: AccessLog,

@@ -1,4 +1,4 @@
-//! The bodies of responses. They are passed on piece by piece, and never kept.
+//! The bodies of responses. They are passed on chunk by chunk, and never kept.
 
 use std::{
     io,
@@ -13,7 +13,7 @@ use hyper::body::Incoming;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::{context::BoxedBody, record::Record, upload::SharedProgress};
-use crate::upstream::Lease;
+use crate::upstream::ConnectionGuard;
 
 type Polled = Poll<Option<io::Result<Frame<Bytes>>>>;
 
@@ -21,7 +21,7 @@ type Polled = Poll<Option<io::Result<Frame<Bytes>>>>;
 pub struct Download {
     pub body: Incoming,
     /// Dropped after the body.
-    pub _lease: Lease,
+    pub _lease: ConnectionGuard,
     pub pause_limit: Option<Duration>,
     pub deadline: Option<Instant>,
     /// A backend may stay silent while it is still getting the request, as that of a gRPC upload does.
@@ -42,7 +42,7 @@ impl Download {
         loop {
             let Some(timer) = &mut self.timer else { return Poll::Pending };
             ready!(timer.as_mut().poll(context));
-            let last_sent = self.upload.as_ref().and_then(|progress| progress.lock().last_piece());
+            let last_sent = self.upload.as_ref().and_then(|progress| progress.lock().last_chunk());
             match last_sent.and_then(|last| self.due(last)).filter(|due| *due > Instant::now()) {
                 Some(due) => self.timer = Some(Box::pin(sleep_until(due))),
                 None => return Poll::Ready(Some(Err(io::ErrorKind::TimedOut.into()))),

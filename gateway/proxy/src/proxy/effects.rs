@@ -11,7 +11,7 @@ use trireme_gateway_rules::table::{Compression, ResponseRewrites};
 use super::{download::Content, gzip, mirror::Mirror, throttle::throttle};
 use crate::{
     filters::{cors::Grant, headers::HeaderChanges, response_rewrites, templates::Facts},
-    routes::{ErrorPages, Step},
+    routes::{CompiledFilter, ErrorPages},
 };
 
 #[derive(Default)]
@@ -33,17 +33,17 @@ pub struct Effects<'r> {
 
 impl<'r> Effects<'r> {
     /// Notes a step that acts on the response. It counts wherever it stands, even if an earlier step answers the request.
-    pub fn note(&mut self, step: &'r Step, facts: &Facts<'_>, request: &HeaderMap) {
+    pub fn note(&mut self, step: &'r CompiledFilter, facts: &Facts<'_>, request: &HeaderMap) {
         match step {
-            Step::ResponseHeaders(changes) => self.response_changes.push(Cow::Borrowed(changes)),
-            Step::SetResponseHeaders(headers) => self.response_changes.push(Cow::Owned(headers.fill(facts))),
-            Step::RewriteResponse { rewrites, location } => {
+            CompiledFilter::ResponseHeaders(changes) => self.response_changes.push(Cow::Borrowed(changes)),
+            CompiledFilter::SetResponseHeaders(headers) => self.response_changes.push(Cow::Owned(headers.fill(facts))),
+            CompiledFilter::RewriteResponse { rewrites, location } => {
                 let location = location.as_ref().map(|(from, to)| (from.url(facts), to.url(facts)));
                 self.rewrites = Some(Box::new(ResponseRewrites { location, ..(**rewrites).clone() }));
             }
-            Step::ErrorPages(pages) => self.error_pages = Some(pages),
-            Step::Compress(compression) => self.compression = Some((compression, gzip::is_accepted(request))),
-            Step::Throttle { bytes_per_second, after_bytes } => self.throttle = Some((*bytes_per_second, *after_bytes)),
+            CompiledFilter::ErrorPages(pages) => self.error_pages = Some(pages),
+            CompiledFilter::Compress(compression) => self.compression = Some((compression, gzip::is_accepted(request))),
+            CompiledFilter::Throttle { bytes_per_second, after_bytes } => self.throttle = Some((*bytes_per_second, *after_bytes)),
             _ => {}
         }
     }
@@ -57,7 +57,7 @@ impl<'r> Effects<'r> {
         }
     }
 
-    /// Also for the gateway's own answers: a browser shows a script no error without the headers of CORS.
+    /// Also for the gateway's own responses: a browser shows a script no error without the headers of CORS.
     pub fn change_response(self, mut response: Response<Content>) -> Response<Content> {
         let status = response.status();
         let headers = response.headers_mut();

@@ -20,7 +20,7 @@ use super::{
     download::Download,
     mirror::Mirror,
     refusal::Refusal,
-    upload::{Buffering, Payload, Piece, Progress, SharedProgress, Upload, empty},
+    upload::{Buffering, MirrorChunk, Payload, Progress, SharedProgress, Upload, empty},
 };
 use crate::upstream::{Choice, Endpoint, Pool, SendError, for_pool};
 
@@ -170,7 +170,7 @@ impl<'a> Forward<'a> {
         Ok(())
     }
 
-    fn attempt(&self, head: Parts, payload: &mut Payload, mirrors: Vec<mpsc::Sender<Piece>>) -> Attempt {
+    fn attempt(&self, head: Parts, payload: &mut Payload, mirrors: Vec<mpsc::Sender<MirrorChunk>>) -> Attempt {
         let expected_bytes = payload.size_hint().exact();
         if expected_bytes == Some(0) && payload.is_whole() {
             return (Request::from_parts(head, empty()), None);
@@ -202,10 +202,16 @@ impl<'a> Forward<'a> {
             _ => Next::Stop,
         };
         let (outcome, next) = match sent {
-            Some(Ok((response, lease))) => {
+            Some(Ok((response, connection_guard))) => {
                 let pause_limit = self.timeouts.read.map(Duration::from_millis);
-                let response =
-                    response.map(|body| Download { body, _lease: lease, pause_limit, deadline, upload: progress, timer: None });
+                let response = response.map(|body| Download {
+                    body,
+                    _lease: connection_guard,
+                    pause_limit,
+                    deadline,
+                    upload: progress,
+                    timer: None,
+                });
                 let forwarded = Forwarded { response, endpoint: endpoint.clone() };
                 if !retry.after_codes.contains(&forwarded.response.status().as_u16()) {
                     return Ok(forwarded);

@@ -81,7 +81,7 @@ impl Body for Gzip {
                     encoder.try_finish()?;
                     has_ended = true;
                 }
-                // The client of a stream must not wait for the next piece to get this one.
+                // The client of a stream must not wait for the next chunk to get this one.
                 Poll::Pending if std::mem::take(&mut this.has_unflushed) => encoder.flush()?,
                 Poll::Pending => return Poll::Pending,
             }

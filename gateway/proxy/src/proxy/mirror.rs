@@ -1,4 +1,4 @@
-//! Sends a copy of a request, and ignores the answer.
+//! Sends a copy of a request, and ignores the response.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -14,12 +14,12 @@ use tokio::{sync::mpsc, time::timeout};
 
 use super::{
     context::{BoxedBody, Context},
-    upload::{Payload, Piece, empty},
+    upload::{MirrorChunk, Payload, empty},
 };
 use crate::upstream::{Choice, Pool, for_pool};
 
-/// How many pieces of a body may wait for a mirror.
-const WAITING_PIECES: usize = 16;
+/// How many chunks of a body may wait for a mirror.
+const WAITING_CHUNKS: usize = 16;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Mirror {
@@ -31,8 +31,8 @@ pub struct Mirror {
 }
 
 impl Mirror {
-    /// Returns where the pieces of the body must go, unless the mirror can read them itself.
-    pub fn send(self, context: &Context, head: &Parts, payload: &mut Payload) -> Option<mpsc::Sender<Piece>> {
+    /// Returns where the chunks of the body must go, unless the mirror can read them itself.
+    pub fn send(self, context: &Context, head: &Parts, payload: &mut Payload) -> Option<mpsc::Sender<MirrorChunk>> {
         let permit = context.free_mirrors.clone().try_acquire_owned().ok()?;
         let mut head = head.clone();
         head.uri = self.uri.unwrap_or(head.uri);
@@ -40,15 +40,15 @@ impl Mirror {
             head.headers.insert(HOST, host);
         }
         let has_body = self.has_body && !payload.is_empty();
-        let mut pieces = None;
+        let mut chunks = None;
         let body = if !has_body {
             head.headers.remove(CONTENT_LENGTH);
             empty()
         } else if payload.is_whole() {
             payload.take()
         } else {
-            let (sender, receiver) = mpsc::channel(WAITING_PIECES);
-            pieces = Some(sender);
+            let (sender, receiver) = mpsc::channel(WAITING_CHUNKS);
+            chunks = Some(sender);
             copied(receiver)
         };
         let pool = self.pool;
@@ -60,15 +60,15 @@ impl Mirror {
             while let Some(Ok(_)) = response.frame().await {}
             Some(())
         }));
-        pieces
+        chunks
     }
 }
 
 /// It fails if the original does, so that the mirror takes no part for the whole.
-fn copied(mut pieces: mpsc::Receiver<Piece>) -> BoxedBody {
+fn copied(mut chunks: mpsc::Receiver<MirrorChunk>) -> BoxedBody {
     let frames = stream::poll_fn(move |context| {
-        pieces.poll_recv(context).map(|piece| match piece {
-            Some(piece) => piece.map(|data| Ok(Frame::data(data))),
+        chunks.poll_recv(context).map(|chunk| match chunk {
+            Some(chunk) => chunk.map(|data| Ok(Frame::data(data))),
             None => Some(Err(io::ErrorKind::UnexpectedEof.into())),
         })
     });

@@ -13,17 +13,17 @@ use rustix::{
 
 use super::access_log;
 
-/// The user and the group. Not `nobody`: many pods run as that, and a process of the same user may share the proxy's ports and send it
-/// signals. Neither `useradd` nor systemd gives this number out.
+/// The user and the group. Not `nobody`: many pods run as that, and a process of the same user may share the proxy's ports and
+/// send it signals. Neither `useradd` nor systemd gives this number out.
 const USER_ID: u32 = 61_000;
 
-/// Call it before the process has a second thread: capabilities belong to a thread, and new threads inherit them. A proxy that has not
-/// started as root keeps its user.
-pub fn drop_privileges(folder: &Path) -> io::Result<()> {
+/// Call it before the process has a second thread: capabilities belong to a thread, and new threads inherit them. A proxy that
+/// has not started as root keeps its user.
+pub fn drop_privileges(dir: &Path) -> io::Result<()> {
     prctl::set_no_new_privs()?;
     let kept = capabilities(None)?.permitted & CapabilitySet::NET_BIND_SERVICE;
     if Uid::effective().is_root() {
-        for path in [folder, &access_log::path_in(folder)] {
+        for path in [dir, &access_log::path_in(dir)] {
             match lchown(path, Some(USER_ID), Some(USER_ID)) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 changed => changed?,

@@ -23,7 +23,7 @@ use crate::messages::{self, Command, Reply, Update, current_proxy_file};
 const TICK: Duration = Duration::from_millis(200);
 
 /// The proxy reaches its directory as the working directory, because only root may pass through those above it.
-const FOLDER: &str = ".";
+const DIR: &str = ".";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ProxyPhase {
@@ -35,41 +35,42 @@ enum ProxyPhase {
 
 /// A proxy that has its first table, and has given up root.
 pub struct Proxy {
-    folder: PathBuf,
+    dir: PathBuf,
     first_update: Update,
     reserved: Reserved,
 }
 
 impl Proxy {
-    /// Waits for the first table on the standard input. Call it before the process has a second thread. `None` if the agent ends first.
+    /// Waits for the first table on the standard input. Call it before the process has a second thread. `None` if the agent ends
+    /// first.
     ///
     /// # Errors
     /// If the directory is missing, or the kernel refuses the change of the user.
-    pub fn prepare(folder: &Path) -> io::Result<Option<Proxy>> {
+    pub fn prepare(dir: &Path) -> io::Result<Option<Proxy>> {
         let Some(line) = io::stdin().lines().next().transpose()? else { return Ok(None) };
         let Command::Update(first_update) = serde_json::from_str(&line)? else {
             return Err(io::Error::other("the first command is not a routing table"));
         };
-        env::set_current_dir(folder)?;
+        env::set_current_dir(dir)?;
         let reserved = Reserved::bind(&first_update);
-        drop_privileges(Path::new(FOLDER)).map_err(|error| io::Error::other(format!("cannot drop root privileges: {error}")))?;
-        Ok(Some(Proxy { folder: env::current_dir()?, first_update, reserved }))
+        drop_privileges(Path::new(DIR)).map_err(|error| io::Error::other(format!("cannot drop root privileges: {error}")))?;
+        Ok(Some(Proxy { dir: env::current_dir()?, first_update, reserved }))
     }
 
     /// Follows the agent's commands. Call it on a thread that serves no connections: it blocks.
     pub fn run(self, id: &str, clock: Arc<dyn Clock>) -> LocalBoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
-            let mut server = Server::new(Path::new(FOLDER), Limits::default(), clock)?;
+            let mut server = Server::new(Path::new(DIR), Limits::default(), clock)?;
             server.use_reserved(self.reserved);
-            answer(&mut server, Command::Update(self.first_update)).await;
-            follow_commands(&mut server, &self.folder, id).await;
+            respond(&mut server, Command::Update(self.first_update)).await;
+            follow_commands(&mut server, &self.dir, id).await;
             server.flush_log();
             Ok(())
         })
     }
 }
 
-async fn follow_commands(server: &mut Server, folder: &Path, id: &str) {
+async fn follow_commands(server: &mut Server, dir: &Path, id: &str) {
     let (sender, mut commands) = mpsc::channel(1);
     tokio::spawn(read_commands(sender));
     let mut ticks = interval(TICK);
@@ -77,13 +78,13 @@ async fn follow_commands(server: &mut Server, folder: &Path, id: &str) {
     let mut state = ProxyPhase::TakingOver;
     loop {
         tokio::select! {
-            Some(command) = commands.recv() => answer(server, command).await,
+            Some(command) = commands.recv() => respond(server, command).await,
             _ = ticks.tick() => {
                 // A directory that was moved away counts as removed: no agent could stop this proxy through it.
-                if !env::current_dir().is_ok_and(|current| current == folder) {
+                if !env::current_dir().is_ok_and(|current| current == dir) {
                     return;
                 }
-                let Some(next) = next_state(state, server, &current_proxy_file(Path::new(FOLDER)), id) else { return };
+                let Some(next) = next_state(state, server, &current_proxy_file(Path::new(DIR)), id) else { return };
                 state = next;
                 server.maintain();
             }
@@ -91,7 +92,7 @@ async fn follow_commands(server: &mut Server, folder: &Path, id: &str) {
     }
 }
 
-async fn answer(server: &mut Server, command: Command) {
+async fn respond(server: &mut Server, command: Command) {
     let reply = match command {
         Command::Metrics => Reply::Metrics(server.metrics()),
         Command::Update(update) => Reply::Updated(server.update(update)),

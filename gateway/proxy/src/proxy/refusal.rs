@@ -1,4 +1,4 @@
-//! The answers that the gateway gives itself.
+//! The responses that the gateway gives itself.
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, StatusCode, header::LOCATION};

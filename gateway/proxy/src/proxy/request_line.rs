@@ -1,7 +1,7 @@
 //! Percent-encodes the bytes in the target of a request that nginx accepts and hyper refuses, as in `/?json={"a":1}`.
 //!
-//! Only the first line of a request is touched, and only when all earlier requests of the connection have been read to their ends. So
-//! no body changes its length. A request that a client sends before the previous one has been read stays as it is.
+//! Only the first line of a request is touched, and only when all earlier requests of the connection have been read to their
+//! ends. So no body changes its length. A request that a client sends before the previous one has been read stays as it is.
 
 use std::{
     io,
@@ -16,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::context::Counts;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
+enum ScanPosition {
     Method,
     AfterMethod,
     Path,
@@ -29,42 +29,44 @@ pub struct Lenient<S> {
     counts: Arc<Counts>,
     /// How many requests had begun before the present line.
     earlier_requests: usize,
-    place: Place,
+    position: ScanPosition,
     /// What did not fit into the reader's buffer after it was encoded.
     unread: Vec<u8>,
 }
 
 impl<S> Lenient<S> {
     pub fn new(stream: S, counts: Arc<Counts>) -> Self {
-        Lenient { stream, counts, earlier_requests: 0, place: Place::Method, unread: Vec::new() }
+        Lenient { stream, counts, earlier_requests: 0, position: ScanPosition::Method, unread: Vec::new() }
     }
 
     fn notice_new_request(&mut self) {
         let begun = self.counts.begun.load(Ordering::Relaxed);
         if begun != self.earlier_requests {
-            self.place = Place::Elsewhere;
+            self.position = ScanPosition::Elsewhere;
             if begun == self.counts.read.load(Ordering::Relaxed) && !self.counts.is_http2.load(Ordering::Relaxed) {
                 self.earlier_requests = begun;
-                self.place = Place::Method;
+                self.position = ScanPosition::Method;
             }
         }
     }
 }
 
-/// Moves `place` on. `None` if the bytes can stay as they are.
-fn encoded(bytes: &[u8], place: &mut Place) -> Option<Vec<u8>> {
+/// Moves `scan` on. `None` if the bytes can stay as they are.
+fn encoded(bytes: &[u8], scan: &mut ScanPosition) -> Option<Vec<u8>> {
     let mut refused = Vec::new();
     let mut end = 0;
     for (position, byte) in bytes.iter().enumerate() {
-        match (*place, byte) {
-            (Place::Method, b'A'..=b'Z' | b'-') => {}
-            (Place::Method, b' ') => *place = Place::AfterMethod,
-            (Place::AfterMethod, b'/') => *place = Place::Path,
-            (Place::Path, b'?') => *place = Place::Query,
-            (Place::Path, b'<' | b'>' | b'`' | 0x80..) | (Place::Query, b'<' | b'>' | b'"' | 0x80..) => refused.push(position),
-            (Place::Path | Place::Query, b'!'..) => {}
+        match (*scan, byte) {
+            (ScanPosition::Method, b'A'..=b'Z' | b'-') => {}
+            (ScanPosition::Method, b' ') => *scan = ScanPosition::AfterMethod,
+            (ScanPosition::AfterMethod, b'/') => *scan = ScanPosition::Path,
+            (ScanPosition::Path, b'?') => *scan = ScanPosition::Query,
+            (ScanPosition::Path, b'<' | b'>' | b'`' | 0x80..) | (ScanPosition::Query, b'<' | b'>' | b'"' | 0x80..) => {
+                refused.push(position)
+            }
+            (ScanPosition::Path | ScanPosition::Query, b'!'..) => {}
             _ => {
-                *place = Place::Elsewhere;
+                *scan = ScanPosition::Elsewhere;
                 break;
             }
         }
@@ -94,7 +96,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Lenient<S> {
             let known = buffer.filled().len();
             ready!(Pin::new(&mut this.stream).poll_read(context, buffer))?;
             this.notice_new_request();
-            let Some(encoded) = encoded(&buffer.filled()[known..], &mut this.place) else { return Poll::Ready(Ok(())) };
+            let Some(encoded) = encoded(&buffer.filled()[known..], &mut this.position) else { return Poll::Ready(Ok(())) };
             buffer.set_filled(known);
             this.unread = encoded;
         }

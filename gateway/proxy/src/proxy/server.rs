@@ -30,21 +30,21 @@ pub struct Server {
 }
 
 impl Server {
-    /// The access log and the buffered bodies are in `folder`.
+    /// The access log and the buffered bodies are in `dir`.
     ///
     /// # Errors
     /// If the log's thread cannot be started.
-    pub fn new(folder: &Path, limits: Limits, clock: Arc<dyn Clock>) -> io::Result<Server> {
+    pub fn new(dir: &Path, limits: Limits, clock: Arc<dyn Clock>) -> io::Result<Server> {
         let mut tables = Tables::default();
         let context = Context {
             limits,
             router: Default::default(),
             route_own: exchange::respond_to_own,
             clock: clock.clone(),
-            folder: folder.to_owned(),
+            dir: dir.to_owned(),
             metrics: tables.metrics(),
             unrouted: tables.unrouted(),
-            log: AccessLog::start(folder, clock, tables.metrics())?,
+            log: AccessLog::start(dir, clock, tables.metrics())?,
             free_connections: Arc::new(Semaphore::new(limits.connections)),
             free_mirrors: Arc::new(Semaphore::new(RUNNING_MIRRORS)),
             free_buffer_memory: Arc::new(Semaphore::new(limits.buffer_memory_bytes)),

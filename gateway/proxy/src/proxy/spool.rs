@@ -13,7 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::context::Context;
 
-const PIECE_BYTES: u64 = 64 * 1024;
+const CHUNK_BYTES: u64 = 64 * 1024;
 
 #[derive(Default)]
 pub struct Spool {
@@ -65,9 +65,9 @@ impl Spool {
         let tail = std::mem::take(&mut self.tail);
         self.file_bytes += tail.len() as u64;
         let file = self.file.take();
-        let folder = context.folder.clone();
+        let dir = context.dir.clone();
         let writing = trireme_system::spawn_blocking(move || {
-            let file = file.map_or_else(|| tempfile::tempfile_in(folder).map(Arc::new), Ok)?;
+            let file = file.map_or_else(|| tempfile::tempfile_in(dir).map(Arc::new), Ok)?;
             (&*file).write_all(&tail).map(|()| file)
         });
         self.file = Some(writing.await.map_err(io::Error::other)??);
@@ -78,17 +78,17 @@ impl Spool {
     /// Each reader starts at the beginning.
     pub fn read(self: Arc<Self>) -> impl Stream<Item = io::Result<Bytes>> {
         stream::try_unfold((self, 0), |(spool, offset)| async move {
-            let piece = match spool.file.clone().filter(|_| offset < spool.file_bytes) {
+            let chunk = match spool.file.clone().filter(|_| offset < spool.file_bytes) {
                 Some(file) => {
-                    let mut piece = vec![0; PIECE_BYTES.min(spool.file_bytes - offset) as usize];
-                    let reading = trireme_system::spawn_blocking(move || file.read_exact_at(&mut piece, offset).map(|()| piece));
+                    let mut chunk = vec![0; CHUNK_BYTES.min(spool.file_bytes - offset) as usize];
+                    let reading = trireme_system::spawn_blocking(move || file.read_exact_at(&mut chunk, offset).map(|()| chunk));
                     reading.await.map_err(io::Error::other)??
                 }
                 None if offset < spool.bytes() => spool.tail.clone(),
                 None => return Ok(None),
             };
-            let next = offset + piece.len() as u64;
-            Ok(Some((Bytes::from(piece), (spool, next))))
+            let next = offset + chunk.len() as u64;
+            Ok(Some((Bytes::from(chunk), (spool, next))))
         })
     }
 }

@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     filters::{cors::Grant, locations, rate_limit::Running},
-    routes::{Rule, Step, Text, status},
+    routes::{CompiledFilter, Rule, Text, status},
 };
 
 /// Certificate authorities ask for it without TLS, before there is a certificate.
@@ -40,7 +40,7 @@ pub struct Filtered<'a, 'r> {
 }
 
 impl<'r> Filtered<'_, 'r> {
-    pub async fn run(&mut self, steps: &'r [Step]) -> Result<(), Refusal> {
+    pub async fn run(&mut self, steps: &'r [CompiledFilter]) -> Result<(), Refusal> {
         for step in steps {
             self.effects.note(step, self.asking.facts, &self.head.headers);
         }
@@ -53,12 +53,13 @@ impl<'r> Filtered<'_, 'r> {
         Ok(())
     }
 
-    async fn run_in_order(&mut self, steps: &'r [Step]) -> Result<(), Refusal> {
+    async fn run_in_order(&mut self, steps: &'r [CompiledFilter]) -> Result<(), Refusal> {
         for step in steps {
             match step {
-                Step::BasicAuth(_) | Step::AuthRequest(_) | Step::ExternalAuth(_) | Step::AnyOf(_) => {
-                    self.authenticate(step).await?
-                }
+                CompiledFilter::BasicAuth(_)
+                | CompiledFilter::AuthRequest(_)
+                | CompiledFilter::ExternalAuth(_)
+                | CompiledFilter::AnyOf(_) => self.authenticate(step).await?,
                 _ => self.take(step)?,
             }
         }
@@ -66,29 +67,33 @@ impl<'r> Filtered<'_, 'r> {
     }
 
     /// The steps that may have to wait. Their large futures are boxed, so that other requests do not pay for them.
-    fn authenticate(&mut self, step: &'r Step) -> BoxFuture<'_, Result<(), Refusal>> {
+    fn authenticate(&mut self, step: &'r CompiledFilter) -> BoxFuture<'_, Result<(), Refusal>> {
         Box::pin(async move {
             match step {
-                Step::BasicAuth(auth) if !auth.accepts(&self.head.headers).await => {
+                CompiledFilter::BasicAuth(auth) if !auth.accepts(&self.head.headers).await => {
                     Err(Refusal::with_header(StatusCode::UNAUTHORIZED, header::WWW_AUTHENTICATE, auth.challenge.clone()))
                 }
-                Step::AuthRequest(auth) => auth_request::check(auth, self.asking, &mut self.head.headers, self.effects).await,
-                Step::ExternalAuth(auth) => external_auth::check(auth, self.asking, self.head, self.payload, self.effects).await,
-                Step::AnyOf(lists) => self.pass_any(lists).await,
+                CompiledFilter::AuthRequest(auth) => {
+                    auth_request::check(auth, self.asking, &mut self.head.headers, self.effects).await
+                }
+                CompiledFilter::ExternalAuth(auth) => {
+                    external_auth::check(auth, self.asking, self.head, self.payload, self.effects).await
+                }
+                CompiledFilter::AnyOf(lists) => self.pass_any(lists).await,
                 _ => Ok(()),
             }
         })
     }
 
     /// As in nginx, a refusal that offers a way in comes before 403, and a failure ends the search.
-    async fn pass_any(&mut self, lists: &'r [Box<[Step]>]) -> Result<(), Refusal> {
+    async fn pass_any(&mut self, lists: &'r [Box<[CompiledFilter]>]) -> Result<(), Refusal> {
         let mut refusal = Refusal::from(StatusCode::FORBIDDEN);
         for (position, steps) in lists.iter().enumerate() {
             match self.run_in_order(steps).await {
                 Ok(()) => {
                     // The client must not speak for the servers that were not asked.
                     for step in lists[position + 1..].iter().flatten() {
-                        if let Step::AuthRequest(auth) = step {
+                        if let CompiledFilter::AuthRequest(auth) = step {
                             auth_request::remove_claims(auth, &mut self.head.headers);
                         }
                     }
@@ -105,18 +110,20 @@ impl<'r> Filtered<'_, 'r> {
         Err(refusal)
     }
 
-    fn take(&mut self, step: &'r Step) -> Result<(), Refusal> {
+    fn take(&mut self, step: &'r CompiledFilter) -> Result<(), Refusal> {
         let facts = self.asking.facts;
         let client = facts.forwarded.address;
         match step {
-            Step::Refuse(code) => return Err(Refusal::because(*code, "the route is closed; see its events or its status")),
-            Step::AllowSources(_) | Step::DenySources(_) if !step.admits_connection(client) => {
+            CompiledFilter::Refuse(code) => {
+                return Err(Refusal::because(*code, "the route is closed; see its events or its status"));
+            }
+            CompiledFilter::AllowSources(_) | CompiledFilter::DenySources(_) if !step.admits_connection(client) => {
                 return Err(StatusCode::FORBIDDEN.into());
             }
-            Step::DenyHeader(name, texts) if texts.iter().any(|text| self.has_header(name, text)) => {
+            CompiledFilter::DenyHeader(name, texts) if texts.iter().any(|text| self.has_header(name, text)) => {
                 return Err(Refusal::because(StatusCode::FORBIDDEN, format!("the class blocks this {name}")));
             }
-            Step::RateLimit { limit, exempt } if !is_among(client, exempt) => {
+            CompiledFilter::RateLimit { limit, exempt } if !is_among(client, exempt) => {
                 let admitted = self.rule.source.clients.admit(limit, client, Instant::now());
                 *self.running = Some(admitted.map_err(|code| {
                     // The code of ingress-nginx.
@@ -124,22 +131,22 @@ impl<'r> Filtered<'_, 'r> {
                     Refusal::because(code, "the client is above its rate limit")
                 })?);
             }
-            Step::ClientCertificate { check, subject, error_page } => {
+            CompiledFilter::ClientCertificate { check, subject, error_page } => {
                 let server_name = self.asking.client.server_name.as_deref();
                 client_check::check(check, subject.as_ref(), error_page.as_ref(), server_name, facts, &mut self.head.headers)?;
             }
-            Step::HttpsRedirect(hosts) if self.needs_https(hosts) => {
+            CompiledFilter::HttpsRedirect(hosts) if self.needs_https(hosts) => {
                 let code = self.rule.handling.settings.https_redirect_code.unwrap_or(308);
                 let redirect = Redirect { scheme: Some("https".to_owned()), hostname: None, port: None, path: None, code };
                 return Err(Refusal::redirect(status(code), locations::location(&redirect, None, facts)));
             }
-            Step::Redirect { redirect, path } => {
+            CompiledFilter::Redirect { redirect, path } => {
                 return Err(Refusal::redirect(status(redirect.code), locations::location(redirect, path.as_ref(), facts)));
             }
-            Step::RedirectTo { url, status: code, keeps_query } => {
+            CompiledFilter::RedirectTo { url, status: code, keeps_query } => {
                 return Err(Refusal::redirect(*code, Some(locations::redirect_url(url, *keeps_query, facts))));
             }
-            Step::Cors(settings) => {
+            CompiledFilter::Cors(settings) => {
                 if self.effects.cors.insert(Box::new(Grant::new(settings, self.head))).is_preflight {
                     return Err(StatusCode::NO_CONTENT.into());
                 }
@@ -149,13 +156,13 @@ impl<'r> Filtered<'_, 'r> {
         Ok(())
     }
 
-    fn change_request(&mut self, step: &'r Step) -> Result<(), Refusal> {
+    fn change_request(&mut self, step: &'r CompiledFilter) -> Result<(), Refusal> {
         let facts = self.asking.facts;
         match step {
-            Step::BodyLimit(bytes) => self.effects.body_limit = Some(*bytes),
-            Step::RequestHeaders(changes) => changes.apply(&mut self.head.headers),
-            Step::SetRequestHeaders(headers) => headers.fill(facts).apply(&mut self.head.headers),
-            Step::Rewrite { host, path } => {
+            CompiledFilter::BodyLimit(bytes) => self.effects.body_limit = Some(*bytes),
+            CompiledFilter::RequestHeaders(changes) => changes.apply(&mut self.head.headers),
+            CompiledFilter::SetRequestHeaders(headers) => headers.fill(facts).apply(&mut self.head.headers),
+            CompiledFilter::Rewrite { host, path } => {
                 if let Some(host) = host {
                     self.head.headers.insert(HOST, host.clone());
                 }
@@ -165,10 +172,10 @@ impl<'r> Filtered<'_, 'r> {
                         target.ok_or_else(|| Refusal::because(StatusCode::BAD_REQUEST, "the rewritten path is invalid"))?;
                 }
             }
-            Step::Mirror { to, share, of, turns } if turns.next_below(*of) < *share => {
+            CompiledFilter::Mirror { to, share, of, turns } if turns.next_below(*of) < *share => {
                 self.effects.mirrors.push(Mirror { pool: to.clone(), uri: None, host: None, has_body: true });
             }
-            Step::MirrorTo { to, has_body } => {
+            CompiledFilter::MirrorTo { to, has_body } => {
                 let uri = if to.target.is_empty() { facts.path_and_query().parse().ok() } else { auth_request::uri(to, facts) };
                 if let (Some(pool), Some(uri)) = (&to.pool, uri) {
                     self.effects.mirrors.push(Mirror {
@@ -195,10 +202,10 @@ impl<'r> Filtered<'_, 'r> {
     }
 }
 
-fn is_basic_auth(step: &Step) -> bool {
+fn is_basic_auth(step: &CompiledFilter) -> bool {
     match step {
-        Step::AnyOf(lists) => lists.iter().flatten().any(is_basic_auth),
-        other => matches!(other, Step::BasicAuth(_)),
+        CompiledFilter::AnyOf(lists) => lists.iter().flatten().any(is_basic_auth),
+        other => matches!(other, CompiledFilter::BasicAuth(_)),
     }
 }
 

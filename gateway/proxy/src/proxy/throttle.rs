@@ -14,7 +14,7 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use super::download::Content;
 
-const PIECES_PER_SECOND: u64 = 10;
+const CHUNKS_PER_SECOND: u64 = 10;
 
 pub fn throttle(body: Content, bytes_per_second: u64, after_bytes: u64) -> Content {
     let timer = Box::pin(sleep(Duration::ZERO));
@@ -43,12 +43,12 @@ impl Body for Throttled {
             }
         }
         ready!(this.timer.as_mut().poll(context));
-        let allowed = this.free_bytes + (this.bytes_per_second / PIECES_PER_SECOND).max(1);
-        let piece = this.unsent.split_to(allowed.min(this.unsent.len() as u64) as usize);
-        let limited_bytes = (piece.len() as u64).saturating_sub(this.free_bytes);
-        this.free_bytes = this.free_bytes.saturating_sub(piece.len() as u64);
+        let allowed = this.free_bytes + (this.bytes_per_second / CHUNKS_PER_SECOND).max(1);
+        let chunk = this.unsent.split_to(allowed.min(this.unsent.len() as u64) as usize);
+        let limited_bytes = (chunk.len() as u64).saturating_sub(this.free_bytes);
+        this.free_bytes = this.free_bytes.saturating_sub(chunk.len() as u64);
         let pause = Duration::from_secs_f64(limited_bytes as f64 / this.bytes_per_second.max(1) as f64);
         this.timer.as_mut().reset(Instant::now() + pause);
-        Poll::Ready(Some(Ok(Frame::data(piece))))
+        Poll::Ready(Some(Ok(Frame::data(chunk))))
     }
 }

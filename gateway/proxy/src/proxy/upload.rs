@@ -1,4 +1,5 @@
-//! The body of a request. It is passed on piece by piece, unless the backend needs its length or the request may have to be repeated.
+//! The body of a request. It is passed on chunk by chunk, unless the backend needs its length or the request may have to be
+//! repeated.
 
 use std::{
     io,
@@ -32,7 +33,7 @@ type Polled = Poll<Option<io::Result<Frame<Bytes>>>>;
 /// How far a request's body has got.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// With the time of the last piece.
+    /// With the time of the last chunk.
     Sending(Instant),
     Sent(Instant),
     TooLarge,
@@ -43,11 +44,11 @@ pub enum Progress {
 pub type SharedProgress = Arc<Mutex<Progress>>;
 
 impl Progress {
-    pub fn last_piece(self) -> Option<Instant> {
+    pub fn last_chunk(self) -> Option<Instant> {
         if let Progress::Sending(last) | Progress::Sent(last) = self { Some(last) } else { None }
     }
 
-    /// The answer, if the client is at fault.
+    /// The response, if the client is at fault.
     pub fn refusal(self) -> Option<Refusal> {
         match self {
             Progress::TooLarge => Some(StatusCode::PAYLOAD_TOO_LARGE.into()),
@@ -177,8 +178,8 @@ impl Payload {
     }
 }
 
-/// A piece for a mirror. `None` is the end.
-pub type Piece = Option<Bytes>;
+/// A chunk for a mirror. `None` is the end.
+pub type MirrorChunk = Option<Bytes>;
 
 /// A body on its way to one endpoint.
 pub struct Upload {
@@ -187,13 +188,13 @@ pub struct Upload {
     /// What is missing of the announced length. hyper asks for nothing after that.
     pub expected_bytes: Option<u64>,
     pub progress: SharedProgress,
-    pub mirrors: Vec<mpsc::Sender<Piece>>,
+    pub mirrors: Vec<mpsc::Sender<MirrorChunk>>,
 }
 
 impl Upload {
     /// A mirror that is behind gets nothing more.
-    fn copy(&mut self, piece: &Piece) {
-        self.mirrors.retain(|mirror| mirror.try_send(piece.clone()).is_ok());
+    fn copy(&mut self, chunk: &MirrorChunk) {
+        self.mirrors.retain(|mirror| mirror.try_send(chunk.clone()).is_ok());
     }
 }
 

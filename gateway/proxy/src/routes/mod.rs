@@ -11,4 +11,4 @@ pub use listener::Listener;
 pub use router::{Router, Tables};
 pub use rule::{Backend, Balance, Rule};
 pub use sources::{Metrics, SourceState};
-pub use steps::{AuthRequest, Destination, ErrorPages, ExternalAuth, Step, Text, status};
+pub use steps::{AuthRequest, CompiledFilter, Destination, ErrorPages, ExternalAuth, Text, status};

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use http::{HeaderName, HeaderValue, Method, StatusCode, request::Parts};
 use trireme_gateway_rules::{
     patterns::PathRegex,
-    table::{self, Affinity, Filter, PathMatch, Source, Target, Timeouts},
+    table::{self, Affinity, BackendTarget, Filter, PathMatch, Source, Timeouts},
 };
 
 use super::{
     sources::{Metrics, SourceState},
-    steps::{Compiler, Step, Text, status},
+    steps::{CompiledFilter, Compiler, Text, status},
 };
 use crate::{
     filters::{forwarded::HeaderNames, templates::Template},
@@ -26,7 +26,7 @@ pub struct Rule {
     pub path: PathMatch,
     pub regex: Option<Box<PathRegex>>,
     conditions: Box<[Condition]>,
-    pub steps: Box<[Step]>,
+    pub steps: Box<[CompiledFilter]>,
     /// See [`Filter::may_protect`].
     pub may_protect: bool,
     /// See [`Compiler::needs_headers`].
@@ -56,7 +56,7 @@ enum Condition {
 pub struct Backend {
     pub weight: u64,
     pub pool: Result<Arc<Pool>, StatusCode>,
-    pub steps: Box<[Step]>,
+    pub steps: Box<[CompiledFilter]>,
     pub balance: Balance,
     pub is_canary: bool,
     pub ignores_affinity: bool,
@@ -173,8 +173,8 @@ impl Backend {
         Backend {
             weight: backend.weight.into(),
             pool: match &backend.target {
-                Target::Upstream(upstream) => Ok(compiler.pools.get(upstream)),
-                Target::Invalid(code) => Err(status(*code)),
+                BackendTarget::Upstream(upstream) => Ok(compiler.pools.get(upstream)),
+                BackendTarget::Invalid(code) => Err(status(*code)),
             },
             steps: compiler.steps(&backend.filters),
             balance: balance.unwrap_or(Balance::RoundRobin),

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// A [`Filter`] that is ready to act.
-pub enum Step {
+pub enum CompiledFilter {
     Refuse(StatusCode),
     HttpsRedirect(Vec<String>),
     AllowSources(Vec<IpCidr>),
@@ -35,7 +35,7 @@ pub enum Step {
     ClientCertificate { check: Box<ClientCheck>, subject: Option<Regex>, error_page: Option<Template> },
     AuthRequest(Box<AuthRequest>),
     ExternalAuth(Box<ExternalAuth>),
-    AnyOf(Vec<Box<[Step]>>),
+    AnyOf(Vec<Box<[CompiledFilter]>>),
     BodyLimit(u64),
     RequestHeaders(Box<HeaderChanges>),
     ResponseHeaders(Box<HeaderChanges>),
@@ -52,14 +52,14 @@ pub enum Step {
     Compress(Compression),
 }
 
-impl Step {
+impl CompiledFilter {
     /// Whether it lets a connection from this address be passed on as it is.
     pub fn admits_connection(&self, address: IpAddr) -> bool {
         match self {
-            Step::Refuse(_) => false,
-            Step::AllowSources(ranges) => ranges.iter().any(|range| range.contains(address)),
-            Step::DenySources(ranges) => !ranges.iter().any(|range| range.contains(address)),
-            Step::AnyOf(lists) => lists.iter().any(|steps| steps.iter().all(|step| step.admits_connection(address))),
+            CompiledFilter::Refuse(_) => false,
+            CompiledFilter::AllowSources(ranges) => ranges.iter().any(|range| range.contains(address)),
+            CompiledFilter::DenySources(ranges) => !ranges.iter().any(|range| range.contains(address)),
+            CompiledFilter::AnyOf(lists) => lists.iter().any(|steps| steps.iter().all(|step| step.admits_connection(address))),
             _ => true,
         }
     }
@@ -127,49 +127,55 @@ pub struct Compiler<'a> {
 
 impl Compiler<'_> {
     /// The leader has checked the filters. One that cannot be read nevertheless closes the rule.
-    pub fn steps(&mut self, filters: &[Filter]) -> Box<[Step]> {
-        filters.iter().map(|filter| self.step(filter).unwrap_or(Step::Refuse(StatusCode::INTERNAL_SERVER_ERROR))).collect()
+    pub fn steps(&mut self, filters: &[Filter]) -> Box<[CompiledFilter]> {
+        filters
+            .iter()
+            .map(|filter| self.step(filter).unwrap_or(CompiledFilter::Refuse(StatusCode::INTERNAL_SERVER_ERROR)))
+            .collect()
     }
 
     pub fn template(&mut self, text: &str) -> Option<Template> {
         Template::new(text).inspect(|template| self.needs_headers |= template.needs_headers())
     }
 
-    fn step(&mut self, filter: &Filter) -> Option<Step> {
+    fn step(&mut self, filter: &Filter) -> Option<CompiledFilter> {
         let ranges = |texts: &[String]| texts.iter().map(|text| text.parse().ok()).collect::<Option<Vec<IpCidr>>>();
         Some(match filter {
-            Filter::Refuse(code) => Step::Refuse(status(*code)),
-            Filter::HttpsRedirect(hosts) => Step::HttpsRedirect(hosts.clone()),
-            Filter::AllowSources(texts) => Step::AllowSources(ranges(texts)?),
-            Filter::DenySources(texts) => Step::DenySources(ranges(texts)?),
+            Filter::Refuse(code) => CompiledFilter::Refuse(status(*code)),
+            Filter::HttpsRedirect(hosts) => CompiledFilter::HttpsRedirect(hosts.clone()),
+            Filter::AllowSources(texts) => CompiledFilter::AllowSources(ranges(texts)?),
+            Filter::DenySources(texts) => CompiledFilter::DenySources(ranges(texts)?),
             Filter::DenyHeader(name, texts) => {
-                Step::DenyHeader(name.parse().ok()?, texts.iter().map(Text::new).collect::<Option<_>>()?)
+                CompiledFilter::DenyHeader(name.parse().ok()?, texts.iter().map(Text::new).collect::<Option<_>>()?)
             }
-            Filter::RateLimit(limit) => Step::RateLimit { limit: Box::new(limit.clone()), exempt: ranges(&limit.exempt)? },
-            Filter::Cors(cors) => Step::Cors(Box::new(cors.clone())),
-            Filter::BasicAuth(auth) => Step::BasicAuth(Box::new(BasicAuth::new(auth))),
-            Filter::ClientCertificate(check) => Step::ClientCertificate {
+            Filter::RateLimit(limit) => {
+                CompiledFilter::RateLimit { limit: Box::new(limit.clone()), exempt: ranges(&limit.exempt)? }
+            }
+            Filter::Cors(cors) => CompiledFilter::Cors(Box::new(cors.clone())),
+            Filter::BasicAuth(auth) => CompiledFilter::BasicAuth(Box::new(BasicAuth::new(auth))),
+            Filter::ClientCertificate(check) => CompiledFilter::ClientCertificate {
                 check: Box::new(check.clone()),
                 subject: check.subject.as_deref().map(regex).transpose().ok()?,
                 error_page: self.optional_template(check.error_page.as_deref())?,
             },
-            Filter::AuthRequest(auth) => Step::AuthRequest(Box::new(self.auth_request(auth)?)),
-            Filter::ExternalAuth(auth) => {
-                Step::ExternalAuth(Box::new(ExternalAuth { pool: self.pools.get(&auth.to), settings: (**auth).clone() }))
-            }
-            Filter::AnyOf(lists) => Step::AnyOf(lists.iter().map(|filters| self.steps(filters)).collect()),
-            Filter::BodyLimit(bytes) => Step::BodyLimit(*bytes),
-            Filter::RequestHeaders(changes) => Step::RequestHeaders(Box::new(HeaderChanges::new(changes)?)),
-            Filter::ResponseHeaders(changes) => Step::ResponseHeaders(Box::new(HeaderChanges::new(changes)?)),
-            Filter::SetRequestHeaders(headers) => Step::SetRequestHeaders(self.headers(headers)?),
-            Filter::SetResponseHeaders(headers) => Step::SetResponseHeaders(self.headers(headers)?),
+            Filter::AuthRequest(auth) => CompiledFilter::AuthRequest(Box::new(self.auth_request(auth)?)),
+            Filter::ExternalAuth(auth) => CompiledFilter::ExternalAuth(Box::new(ExternalAuth {
+                pool: self.pools.get(&auth.to),
+                settings: (**auth).clone(),
+            })),
+            Filter::AnyOf(lists) => CompiledFilter::AnyOf(lists.iter().map(|filters| self.steps(filters)).collect()),
+            Filter::BodyLimit(bytes) => CompiledFilter::BodyLimit(*bytes),
+            Filter::RequestHeaders(changes) => CompiledFilter::RequestHeaders(Box::new(HeaderChanges::new(changes)?)),
+            Filter::ResponseHeaders(changes) => CompiledFilter::ResponseHeaders(Box::new(HeaderChanges::new(changes)?)),
+            Filter::SetRequestHeaders(headers) => CompiledFilter::SetRequestHeaders(self.headers(headers)?),
+            Filter::SetResponseHeaders(headers) => CompiledFilter::SetResponseHeaders(self.headers(headers)?),
             Filter::Redirect(redirect) => {
-                Step::Redirect { redirect: Box::new(redirect.clone()), path: self.path_change(redirect.path.as_ref())? }
+                CompiledFilter::Redirect { redirect: Box::new(redirect.clone()), path: self.path_change(redirect.path.as_ref())? }
             }
             Filter::RedirectTo { url, code, keeps_query } => {
-                Step::RedirectTo { url: self.template(url)?, status: status(*code), keeps_query: *keeps_query }
+                CompiledFilter::RedirectTo { url: self.template(url)?, status: status(*code), keeps_query: *keeps_query }
             }
-            Filter::Rewrite { hostname, path } => Step::Rewrite {
+            Filter::Rewrite { hostname, path } => CompiledFilter::Rewrite {
                 host: hostname.as_ref().map(HeaderValue::try_from).transpose().ok()?,
                 path: self.path_change(path.as_ref())?,
             },
@@ -178,19 +184,25 @@ impl Compiler<'_> {
                     Some((from, to)) => Some((self.template(from)?, self.template(to)?)),
                     None => None,
                 };
-                Step::RewriteResponse { rewrites: Box::new(rewrites.clone()), location }
+                CompiledFilter::RewriteResponse { rewrites: Box::new(rewrites.clone()), location }
             }
-            Filter::Mirror { to, share, of } => {
-                Step::Mirror { to: self.pools.get(to), share: (*share).into(), of: (*of).into(), turns: Sequence::default() }
+            Filter::Mirror { to, share, of } => CompiledFilter::Mirror {
+                to: self.pools.get(to),
+                share: (*share).into(),
+                of: (*of).into(),
+                turns: Sequence::default(),
+            },
+            Filter::MirrorTo { to, has_body } => {
+                CompiledFilter::MirrorTo { to: Box::new(self.destination(to)?), has_body: *has_body }
             }
-            Filter::MirrorTo { to, has_body } => Step::MirrorTo { to: Box::new(self.destination(to)?), has_body: *has_body },
-            Filter::ErrorPages(pages) => {
-                Step::ErrorPages(Box::new(ErrorPages { pool: self.pools.get(&pages.server), settings: (**pages).clone() }))
-            }
+            Filter::ErrorPages(pages) => CompiledFilter::ErrorPages(Box::new(ErrorPages {
+                pool: self.pools.get(&pages.server),
+                settings: (**pages).clone(),
+            })),
             Filter::Throttle { bytes_per_second, after_bytes } => {
-                Step::Throttle { bytes_per_second: *bytes_per_second, after_bytes: *after_bytes }
+                CompiledFilter::Throttle { bytes_per_second: *bytes_per_second, after_bytes: *after_bytes }
             }
-            Filter::Compress(compression) => Step::Compress(compression.clone()),
+            Filter::Compress(compression) => CompiledFilter::Compress(compression.clone()),
         })
     }
 

@@ -1,4 +1,5 @@
-//! Checks the certificates of clients. As in nginx, the handshake can succeed with an invalid one and leave the response to the route.
+//! Checks the certificates of clients. As in nginx, the handshake can succeed with an invalid one and leave the response to the
+//! route.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -25,7 +26,7 @@ impl Verifier {
     pub fn new(validation: &ClientValidation) -> Verifier {
         Verifier {
             digest: validation.digest(),
-            roots: Arc::new(Roots::from_pem(&validation.authorities)),
+            roots: Arc::new(Roots::from_pem(&validation.ca_bundle)),
             revoked: validation.revocations.as_deref().and_then(keys::revoked).unwrap_or_default(),
             max_intermediates: validation.max_intermediates as usize,
             fails_handshake: validation.fails_handshake,

@@ -34,8 +34,8 @@ use crate::messages::Protected;
 /// Of a request or a response. nginx limits only their size.
 pub const MAX_HEADERS: usize = 1000;
 const MAX_IDLE_CONNECTIONS: usize = 512;
-/// nginx and Tomcat keep an idle connection longer. Node.js, uvicorn and gunicorn close it after 2 to 5 seconds, and a request that
-/// crosses that is sent again if it may be repeated.
+/// nginx and Tomcat keep an idle connection longer. Node.js, uvicorn and gunicorn close it after 2 to 5 seconds, and a request
+/// that crosses that is sent again if it may be repeated.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(50);
 /// An endpoint that could not be reached gets no requests for this long, if there are others.
 const FAILURE_PAUSE: Duration = Duration::from_secs(2);
@@ -86,14 +86,14 @@ pub enum SendError {
 }
 
 /// The use of a connection for one exchange. When this is dropped, the connection is free for the next one.
-pub enum Lease {
+pub enum ConnectionGuard {
     Whole { sender: Option<http1::SendRequest<RequestBody>>, endpoint: Arc<Endpoint> },
     Stream { _connection: Arc<SharedConnection> },
 }
 
-impl Drop for Lease {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
-        let Lease::Whole { sender, endpoint } = self else { return };
+        let ConnectionGuard::Whole { sender, endpoint } = self else { return };
         let Some(sender) = sender.take().filter(|sender| !sender.is_closed()) else { return };
         let mut idle = endpoint.idle.lock();
         if idle.len() == MAX_IDLE_CONNECTIONS {
@@ -173,7 +173,7 @@ impl Endpoint {
         request: Request<RequestBody>,
         connect_timeout: Duration,
         may_reuse: bool,
-    ) -> Result<(Response<Incoming>, Lease), SendError> {
+    ) -> Result<(Response<Incoming>, ConnectionGuard), SendError> {
         let unsent = |request, cause| SendError::Unsent { request: Box::new(request), cause, is_stale: false };
         if request.version() == Version::HTTP_2 {
             let (connection, is_old) = match Box::pin(self.shared_connection(connect_timeout)).await {
@@ -181,7 +181,7 @@ impl Endpoint {
                 Err(cause) => return Err(unsent(request, cause)),
             };
             let response = connection.sender.clone().try_send_request(request).await.map_err(|error| failure(error, is_old))?;
-            return Ok((response, Lease::Stream { _connection: connection }));
+            return Ok((response, ConnectionGuard::Stream { _connection: connection }));
         }
         let idle = if may_reuse { self.take_idle() } else { None };
         let is_old = idle.is_some();
@@ -193,7 +193,7 @@ impl Endpoint {
             },
         };
         let response = sender.try_send_request(request).await.map_err(|error| failure(error, is_old))?;
-        Ok((response, Lease::Whole { sender: Some(sender), endpoint: self.clone() }))
+        Ok((response, ConnectionGuard::Whole { sender: Some(sender), endpoint: self.clone() }))
     }
 
     /// The one that was used last, so that the others can expire.

@@ -7,7 +7,7 @@ mod request;
 mod shared_connection;
 mod tls;
 
-pub use endpoint::{Endpoint, Lease, MAX_HEADERS, SendError};
+pub use endpoint::{ConnectionGuard, Endpoint, MAX_HEADERS, SendError};
 pub use pool::{Choice, Pool, Pools};
 pub use request::for_pool;
 pub use shared_connection::Stream;

@@ -47,7 +47,7 @@ fn config(tls: &BackendTls) -> Option<ClientConfig> {
     let verifier = match &tls.trust {
         Trust::Anybody => unverified_tls::verifier(),
         Trust::System => verifier(Roots::of_machine(), &tls.alternative_names)?,
-        Trust::Authorities(pem) => verifier(Arc::new(Roots::from_pem(pem)), &tls.alternative_names)?,
+        Trust::CaBundle(pem) => verifier(Arc::new(Roots::from_pem(pem)), &tls.alternative_names)?,
     };
     let builder =
         ClientConfig::builder_with_provider(provider(&tls.policy)).with_protocol_versions(&versions(&tls.policy)).ok()?;

@@ -74,11 +74,11 @@ async fn serve(stream: TcpStream, tls: Option<TlsAcceptor>, mut name: String, se
             Either::Right(stream)
         }
     };
-    let service = service_fn(move |request| answer(request, name.clone(), seen.clone()));
+    let service = service_fn(move |request| respond(request, name.clone(), seen.clone()));
     drop(auto::Builder::new(TokioExecutor::new()).serve_connection_with_upgrades(TokioIo::new(stream), service).await);
 }
 
-async fn answer(
+async fn respond(
     mut request: Request<Incoming>,
     name: String,
     seen: Arc<Mutex<Vec<String>>>,

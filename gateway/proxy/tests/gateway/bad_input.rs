@@ -26,12 +26,12 @@ async fn impatient_lab() -> Lab {
 }
 
 /// Everything that the gateway sends until it closes the connection.
-async fn answer(lab: &Lab, port: u16, bytes: &[u8]) -> String {
+async fn send_raw(lab: &Lab, port: u16, bytes: &[u8]) -> String {
     let mut stream = TcpStream::connect(lab.address("ingress", port).unwrap()).await.unwrap();
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     drop(stream.write_all(bytes).await);
-    drop(timeout(Duration::from_secs(30), stream.read_to_end(&mut answer)).await.expect("the connection stays open"));
-    String::from_utf8_lossy(&answer).into_owned()
+    drop(timeout(Duration::from_secs(30), stream.read_to_end(&mut response)).await.expect("the connection stays open"));
+    String::from_utf8_lossy(&response).into_owned()
 }
 
 #[tokio::test]
@@ -53,10 +53,10 @@ async fn ambiguous_and_huge_requests_reach_no_backend() {
         (&many, 431),
         (&long_body, 413),
     ] {
-        let answer = answer(&lab, 80, format!("POST / HTTP/1.1\r\nhost: a\r\n{rest}").as_bytes()).await;
-        assert!(answer.starts_with(&format!("HTTP/1.1 {code}")), "{rest:.60?}: {answer}");
+        let response = send_raw(&lab, 80, format!("POST / HTTP/1.1\r\nhost: a\r\n{rest}").as_bytes()).await;
+        assert!(response.starts_with(&format!("HTTP/1.1 {code}")), "{rest:.60?}: {response}");
     }
-    assert!(answer(&lab, 80, b"CONNECT a:22 HTTP/1.1\r\nhost: a\r\n\r\n").await.starts_with("HTTP/1.1 405"));
+    assert!(send_raw(&lab, 80, b"CONNECT a:22 HTTP/1.1\r\nhost: a\r\n\r\n").await.starts_with("HTTP/1.1 405"));
     assert_eq!(*lab.backends["infra/v1"].seen.lock(), [""; 0]);
 }
 
@@ -66,8 +66,11 @@ async fn no_request_hides_behind_a_length_beside_chunks() {
     let lab = impatient_lab().await;
     let hidden = "GET /hidden HTTP/1.1\r\nhost: a\r\n\r\n";
     let head = format!("POST / HTTP/1.1\r\nhost: a\r\ncontent-length: {}\r\ntransfer-encoding: chunked", hidden.len() + 5);
-    let answer = answer(&lab, 80, format!("{head}\r\n\r\n0\r\n\r\n{hidden}").as_bytes()).await;
-    assert!(answer.contains("Connection: close") && !answer.contains("hidden") && answer.contains("got 0 bytes"), "{answer}");
+    let response = send_raw(&lab, 80, format!("{head}\r\n\r\n0\r\n\r\n{hidden}").as_bytes()).await;
+    assert!(
+        response.contains("Connection: close") && !response.contains("hidden") && response.contains("got 0 bytes"),
+        "{response}"
+    );
 }
 
 #[tokio::test]
@@ -82,9 +85,9 @@ async fn slow_clients_are_sent_away() {
         (443, &[22, 3, 1, 2, 0, 1]),
     ];
     for (port, start) in starts {
-        assert!(!answer(&lab, port, start).await.contains("backend"));
+        assert!(!send_raw(&lab, port, start).await.contains("backend"));
     }
-    let stalled = answer(&lab, 80, b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 100\r\n\r\nab").await;
+    let stalled = send_raw(&lab, 80, b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 100\r\n\r\nab").await;
     assert!(stalled.starts_with("HTTP/1.1 504"), "{stalled}");
 }
 
@@ -154,8 +157,8 @@ async fn a_closed_route_that_does_not_fit_neither_removes_nor_opens_a_host() {
     for (objects, expected) in [(json!([shop, huge, wildcard]), "backend v1"), (json!([huge, wildcard]), "code 503")] {
         let lab = Lab::with(&objects).await;
         assert!(lab.report.contains("omitted [Route("), "the route fits");
-        let answer = lab.ask("ingress GET shop.test/cart").await;
-        assert!(answer.contains(expected), "{answer}");
+        let response = lab.ask("ingress GET shop.test/cart").await;
+        assert!(response.contains(expected), "{response}");
     }
 }
 

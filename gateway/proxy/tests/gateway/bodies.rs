@@ -18,7 +18,7 @@ async fn connect(lab: &Lab) -> TcpStream {
     TcpStream::connect(lab.address("ingress", 80).unwrap()).await.unwrap()
 }
 
-async fn until_answer_has(lab: &Lab, request: &str, part: &str) {
+async fn until_response_has(lab: &Lab, request: &str, part: &str) {
     let waiting = async {
         while !lab.ask(request).await.contains(part) {
             sleep(Duration::from_millis(10)).await;
@@ -43,12 +43,12 @@ async fn buffered_bodies_have_a_limit_for_each_and_for_all() {
         stalled.push(socket);
     }
     sleep(Duration::from_millis(200)).await;
-    until_answer_has(&lab, "ingress POST / | chunks: 30000", "code 503").await;
+    until_response_has(&lab, "ingress POST / | chunks: 30000", "code 503").await;
     assert!(lab.ask("ingress POST / | body: 30000").await.contains("got 30000 bytes"));
-    let files = std::fs::read_dir(lab.folder.path()).unwrap().map(|entry| entry.unwrap().file_name());
+    let files = std::fs::read_dir(lab.dir.path()).unwrap().map(|entry| entry.unwrap().file_name());
     assert!(files.into_iter().all(|name| name == "access.log"), "the files have names");
     drop(stalled);
-    until_answer_has(&lab, "ingress POST / | chunks: 30000", "got content-length: 30000").await;
+    until_response_has(&lab, "ingress POST / | chunks: 30000", "got content-length: 30000").await;
 }
 
 #[tokio::test]
@@ -79,7 +79,7 @@ async fn a_request_that_cannot_be_parsed_is_logged() {
     socket.write_all(b"GET /a b HTTP/1.1\r\n\r\n").await.unwrap();
     until("it is logged", || {
         lab.server.flush_log();
-        std::fs::read_to_string(lab.folder.path().join("access.log")).is_ok_and(|log| log.contains("\"code\":400"))
+        std::fs::read_to_string(lab.dir.path().join("access.log")).is_ok_and(|log| log.contains("\"code\":400"))
     })
     .await;
 }
@@ -90,7 +90,7 @@ async fn an_ingress_can_keep_its_requests_out_of_the_log() {
     let lab = Lab::with(&yaml(&format!("[{quiet}, {{Ingress: i, paths: [/ Prefix v1]}}]"))).await;
     lab.ask("ingress GET /quiet").await;
     lab.ask("ingress GET /loud").await;
-    let log = || std::fs::read_to_string(lab.folder.path().join("access.log")).unwrap_or_default();
+    let log = || std::fs::read_to_string(lab.dir.path().join("access.log")).unwrap_or_default();
     until("the second is logged", || log().contains("/loud")).await;
     assert!(!log().contains("/quiet"));
 }
@@ -116,8 +116,8 @@ async fn a_compressed_response_has_all_of_the_original() {
 async fn a_throttled_response_takes_its_time() {
     let lab = Lab::with(&yaml("[{Ingress: i, paths: [/ Prefix v1], annotations: {limit-rate: 20, limit-rate-after: 10}}]")).await;
     let began = Instant::now();
-    let answer = lab.ask(&format!("ingress GET / | x-padding: {}", "a".repeat(32 * 1024))).await;
-    assert!(answer.ends_with("got 0 bytes\n") && began.elapsed() >= Duration::from_secs(1), "{:?}", began.elapsed());
+    let response = lab.ask(&format!("ingress GET / | x-padding: {}", "a".repeat(32 * 1024))).await;
+    assert!(response.ends_with("got 0 bytes\n") && began.elapsed() >= Duration::from_secs(1), "{:?}", began.elapsed());
 }
 
 #[tokio::test]

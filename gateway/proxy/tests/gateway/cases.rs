@@ -14,22 +14,22 @@ fn misses<'a>(text: &str, expected: &'a Value) -> Vec<&'a str> {
     expected.as_str().unwrap().split(" | ").filter(|part| !is_met(&part.replace('$', "\n"))).collect()
 }
 
-/// The Services whose requests the answer lists too.
+/// The Services whose requests the response lists too.
 const WATCHED: [&str; 3] = ["auth", "mirror", "app/auth"];
 
-async fn answer(lab: &Lab, request: &str, expected: &Value) -> String {
+async fn observe(lab: &Lab, request: &str, expected: &Value) -> String {
     let watched = || lab.backends.iter().filter(|(key, _)| WATCHED.contains(&key.trim_start_matches("infra/")));
     watched().for_each(|(_, backend)| backend.seen.lock().clear());
-    let mut answer = lab.ask(request).await;
+    let mut response = lab.ask(request).await;
     if expected.as_str().unwrap().split(" | ").any(|part| part.starts_with("mirror saw")) {
         until("the mirror has its copy", || !lab.backends["infra/mirror"].seen.lock().is_empty()).await;
     }
     for (key, backend) in watched() {
         for line in backend.seen.lock().iter().flat_map(|seen| seen.lines().skip(1)) {
-            answer += &format!("{} saw {}\n", key.split_once('/').unwrap().1, line.trim_start_matches("got "));
+            response += &format!("{} saw {}\n", key.split_once('/').unwrap().1, line.trim_start_matches("got "));
         }
     }
-    answer
+    response
 }
 
 /// Returns how many cases there are, and how many requests they have.
@@ -51,11 +51,11 @@ async fn run(text: &str) -> (usize, usize) {
                 failures.push(format!("{name}: {missed:?} in\n{}", lab.report));
             }
             for request in list(&step["requests"]) {
-                let mut answers = Vec::new();
+                let mut responses = Vec::new();
                 for _ in 0..request[2].as_u64().unwrap_or(1) {
-                    answers.push(answer(&lab, request[0].as_str().unwrap(), &request[1]).await);
+                    responses.push(observe(&lab, request[0].as_str().unwrap(), &request[1]).await);
                 }
-                let summary = summary(&answers);
+                let summary = summary(&responses);
                 if !misses(&summary, &request[1]).is_empty() {
                     failures.push(format!("{name}: {request} gets\n{summary}"));
                 }
@@ -67,12 +67,12 @@ async fn run(text: &str) -> (usize, usize) {
 }
 
 /// Of several answers, how many have each code and each backend.
-fn summary(answers: &[String]) -> String {
-    if let [only] = answers {
+fn summary(responses: &[String]) -> String {
+    if let [only] = responses {
         return only.clone();
     }
     let lines: Vec<&str> =
-        answers.iter().flat_map(|it| it.lines()).filter(|it| it.starts_with("code ") || it.starts_with("backend ")).collect();
+        responses.iter().flat_map(|it| it.lines()).filter(|it| it.starts_with("code ") || it.starts_with("backend ")).collect();
     let counted = lines.iter().map(|line| format!("\n{} times {line}\n", lines.iter().filter(|other| *other == line).count()));
     counted.collect::<std::collections::BTreeSet<_>>().into_iter().collect()
 }

@@ -7,14 +7,14 @@ use tokio::{io::AsyncWriteExt, process::Command};
 
 use crate::lab::Lab;
 
-async fn shell(folder: &Path, script: &str) -> String {
-    let output = Command::new("sh").args(["-ec", script]).current_dir(folder).output().await.unwrap();
+async fn shell(dir: &Path, script: &str) -> String {
+    let output = Command::new("sh").args(["-ec", script]).current_dir(dir).output().await.unwrap();
     assert!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
 }
 
-fn secret(folder: &Path, name: &str, files: &[(&str, &str)]) -> Value {
-    let texts = files.iter().map(|(key, file)| ((*key).to_owned(), json!(std::fs::read_to_string(folder.join(file)).unwrap())));
+fn secret(dir: &Path, name: &str, files: &[(&str, &str)]) -> Value {
+    let texts = files.iter().map(|(key, file)| ((*key).to_owned(), json!(std::fs::read_to_string(dir.join(file)).unwrap())));
     json!({ "Secret": name, "texts": Value::Object(texts.collect()) })
 }
 
@@ -22,7 +22,7 @@ fn secret(folder: &Path, name: &str, files: &[(&str, &str)]) -> Value {
 async fn handshake(lab: &Lab, host: &str, arguments: &str) -> String {
     let mut command = Command::new("openssl");
     command.args(["s_client", "-ign_eof", "-servername", host, "-connect", &lab.address("ingress", 443).unwrap().to_string()]);
-    command.args(arguments.split_whitespace()).current_dir(lab.folder.path());
+    command.args(arguments.split_whitespace()).current_dir(lab.dir.path());
     let mut client = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
     let request = format!("GET / HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n");
     drop(client.stdin.take().unwrap().write_all(request.as_bytes()).await);
@@ -32,7 +32,7 @@ async fn handshake(lab: &Lab, host: &str, arguments: &str) -> String {
 #[tokio::test]
 async fn every_certificate_that_nginx_serves_is_served() {
     let mut lab = Lab::with(&Value::Null).await;
-    let folder = lab.folder.path().to_owned();
+    let dir = lab.dir.path().to_owned();
     let self_signed = "openssl req -x509 -key tls.key -subj /CN=a.test -out tls.crt";
     let version_1 = "openssl req -new -key tls.key -subj /CN=a.test | openssl x509 -req -signkey tls.key -out tls.crt";
     for (key, certificate) in [
@@ -46,16 +46,16 @@ async fn every_certificate_that_nginx_serves_is_served() {
         ("openssl ecparam -genkey -name secp384r1 -out tls.key", self_signed),
         ("openssl genpkey -algorithm ed25519 -out tls.key", self_signed),
     ] {
-        shell(&folder, &format!("{key}; {certificate}")).await;
+        shell(&dir, &format!("{key}; {certificate}")).await;
         let ingress = json!({ "Ingress": "i", "paths": ["a.test/ Prefix v1"], "tls": [{ "secretName": "own" }] });
-        lab.apply(&json!([secret(&folder, "own", &[("tls.crt", "tls.crt"), ("tls.key", "tls.key")]), ingress])).await;
+        lab.apply(&json!([secret(&dir, "own", &[("tls.crt", "tls.crt"), ("tls.key", "tls.key")]), ingress])).await;
         for version in ["-tls1_2", "-tls1_3"] {
             let printed = handshake(&lab, "a.test", &format!("{version} -CAfile tls.crt -verify_return_error")).await;
             assert!(printed.contains("backend v1"), "{key} {version}: {}\n{printed}", lab.report);
         }
     }
-    shell(&folder, "openssl ecparam -genkey -name secp521r1 -out tls.key").await;
-    lab.apply(&json!([secret(&folder, "own", &[("tls.crt", "tls.crt"), ("tls.key", "tls.key")])])).await;
+    shell(&dir, "openssl ecparam -genkey -name secp521r1 -out tls.key").await;
+    lab.apply(&json!([secret(&dir, "own", &[("tls.crt", "tls.crt"), ("tls.key", "tls.key")])])).await;
     assert!(lab.report.contains("its key does not belong to its first certificate"), "{}", lab.report);
 }
 
@@ -63,9 +63,9 @@ async fn every_certificate_that_nginx_serves_is_served() {
 #[tokio::test]
 async fn clients_with_certificates_of_version_1_get_in_until_they_are_revoked() {
     let mut lab = Lab::with(&Value::Null).await;
-    let folder = lab.folder.path().to_owned();
+    let dir = lab.dir.path().to_owned();
     let subject = shell(
-        &folder,
+        &dir,
         r#"for ca in ca stranger; do openssl req -x509 -newkey rsa:2048 -nodes -keyout $ca.key -out $ca.crt -subj /CN=CA; done
         issue() { openssl x509 -req -in client.csr -CA $1.crt -CAkey $1.key -set_serial $2 -days $3 -out $4.crt; }
         openssl req -new -utf8 -newkey rsa:2048 -nodes -keyout client.key -out client.csr -subj '/C=DE/O=Büro, Inc./OU=a/CN=Ann/emailAddress=a@b.test'
@@ -76,7 +76,7 @@ async fn clients_with_certificates_of_version_1_get_in_until_they_are_revoked() 
     )
     .await;
     let ingress = json!({ "Ingress": "i", "paths": ["a.test/ Prefix v1"], "annotations": { "auth-tls-secret": "infra/ca" } });
-    lab.apply(&json!([secret(&folder, "ca", &[("ca.crt", "ca.crt"), ("ca.crl", "ca.crl")]), ingress])).await;
+    lab.apply(&json!([secret(&dir, "ca", &[("ca.crt", "ca.crt"), ("ca.crl", "ca.crl")]), ingress])).await;
     let header = format!("got ssl-client-subject-dn: {}", subject.strip_prefix("subject=").unwrap());
     for version in ["-tls1_2", "-tls1_3"] {
         for (name, expected) in [("valid", &header[..]), ("revoked", "1.1 400"), ("expired", "1.1 400"), ("foreign", "1.1 400")] {

@@ -1,4 +1,4 @@
-//! One connection to the gateway. An answer is returned as text.
+//! One connection to the gateway. A response is returned as text.
 
 use std::{convert::Infallible, io, net::SocketAddr, sync::Arc};
 
@@ -71,8 +71,8 @@ impl Client {
         Ok(Client { sender, certificate })
     }
 
-    /// Each header is `name: value`. One with the name `body` gives the length of a body instead, and `chunks` that of a body which
-    /// does not announce it.
+    /// Each header is `name: value`. One with the name `body` gives the length of a body instead, and `chunks` that of a body
+    /// which does not announce it.
     pub async fn send(&mut self, method: &str, url: &Uri, headers: &[&str]) -> hyper::Result<String> {
         let mut request = Request::builder().method(method).uri(url).body(BoxBody::default()).unwrap();
         for (name, value) in headers.iter().map(|header| header.split_once(": ").unwrap()) {

@@ -44,7 +44,7 @@ pub const FRONT: &str = "127.0.0.200";
 
 pub struct Lab {
     pub server: Server,
-    pub folder: TempDir,
+    pub dir: TempDir,
     address: IpAddr,
     objects: Vec<Value>,
     /// By the Service's namespace and name.
@@ -84,10 +84,10 @@ impl Lab {
         static LABS: AtomicU8 = AtomicU8::new(1);
         let [.., high, low] = std::process::id().to_be_bytes();
         let address = IpAddr::from([127, LABS.fetch_add(1, Ordering::Relaxed), high, low]);
-        let folder = tempfile::tempdir().unwrap();
-        let server = Server::new(folder.path(), limits, Arc::new(SystemClock)).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let server = Server::new(dir.path(), limits, Arc::new(SystemClock)).unwrap();
         let (backends, credentials, stored, shards, report, table) = Default::default();
-        let mut lab = Lab { server, folder, address, objects: Vec::new(), backends, credentials, stored, shards, report, table };
+        let mut lab = Lab { server, dir, address, objects: Vec::new(), backends, credentials, stored, shards, report, table };
         lab.put(&yaml(BASE)).await;
         lab.apply(objects).await;
         lab
@@ -112,10 +112,9 @@ impl Lab {
                     self.backends.insert(format!("{key}{suffix}"), Backend::start(&name, credentials.as_ref()).await);
                 }
                 self.credentials.extend(credentials.clone().map(|own| (short["Service"].as_str().unwrap().to_owned(), own)));
-                // Its authority is in a ConfigMap of the same name.
-                let authority =
-                    credentials.map(|it| json!({ "ConfigMap": object["Service"], "data": { "ca.crt": it.certificate } }));
-                self.objects.extend(authority.map(|authority| expand(&authority, 0)));
+                // Its CA is in a ConfigMap of the same name.
+                let ca = credentials.map(|it| json!({ "ConfigMap": object["Service"], "data": { "ca.crt": it.certificate } }));
+                self.objects.extend(ca.map(|ca| expand(&ca, 0)));
             } else if object["kind"] == "Secret" {
                 let mut texts = short["texts"].clone();
                 if let Some(own) = credentials {

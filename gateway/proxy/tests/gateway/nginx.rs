@@ -1,5 +1,5 @@
-//! Debian's nginx runs beside the gateway, with the directives that ingress-nginx uses. Both get the same bytes, and a backend that does
-//! not parse HTTP shows what each passes on. `docs/reference/ingress-nginx.md` lists the differences for users.
+//! Debian's nginx runs beside the gateway, with the directives that ingress-nginx uses. Both get the same bytes, and a backend
+//! that does not parse HTTP shows what each passes on. `docs/reference/ingress-nginx.md` lists the differences for users.
 
 use std::{net::SocketAddr, process::Stdio, sync::Arc, time::Duration};
 
@@ -57,10 +57,10 @@ impl Pair {
                  location ~* ^/app(/|$)(.*) {{ rewrite (?i)/app(/|$)(.*) /$2 break; proxy_pass http://backend; }} }}
                server {{ listen {ip}:8081 http2; location / {{ grpc_pass grpc://backend; }} }} }}"
         );
-        let folder = lab.folder.path();
-        std::fs::write(folder.join("nginx.conf"), config).unwrap();
+        let dir = lab.dir.path();
+        std::fs::write(dir.join("nginx.conf"), config).unwrap();
         let mut command = Command::new("/usr/sbin/nginx");
-        command.arg("-p").arg(folder).args(["-c", "nginx.conf", "-e", "stderr"]).stdin(Stdio::null()).kill_on_drop(true);
+        command.arg("-p").arg(dir).args(["-c", "nginx.conf", "-e", "stderr"]).stdin(Stdio::null()).kill_on_drop(true);
         let process = command.spawn().expect("`make test` installs nginx");
         until("nginx listens", || std::net::TcpStream::connect((ip, 8081)).is_ok()).await;
         Pair { lab, nginx, _process: process }
@@ -258,7 +258,7 @@ async fn odd_requests_and_responses_fare_as_behind_nginx() {
 async fn grpc_backend() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let answer = |request: Request<Incoming>| async {
+    let response = |request: Request<Incoming>| async {
         let size = stream::once(async { Ok::<_, hyper::Error>(request.collect().await?.to_bytes().len()) });
         let frames = futures::TryStreamExt::map_ok(size, |size| Frame::data(Bytes::from(size.to_string())));
         Response::builder().header("content-type", "application/grpc").body(StreamBody::new(frames))
@@ -269,7 +269,7 @@ async fn grpc_backend() -> SocketAddr {
             let mut builder = server::conn::http2::Builder::new(TokioExecutor::new());
             // nginx takes only the window updates for signs of life.
             builder.initial_stream_window_size(2);
-            tokio::spawn(builder.max_concurrent_streams(4).serve_connection(stream, service_fn(answer)));
+            tokio::spawn(builder.max_concurrent_streams(4).serve_connection(stream, service_fn(response)));
         }
     });
     address

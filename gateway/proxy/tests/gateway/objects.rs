@@ -67,14 +67,14 @@ fn expand_ingress(object: &mut Value) {
 }
 
 /// Its subject is the first name. Without an issuer, it is self-signed.
-pub fn certificate(names: &Value, issuer: Option<&Credentials>, is_authority: bool) -> Credentials {
+pub fn certificate(names: &Value, issuer: Option<&Credentials>, is_ca: bool) -> Credentials {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, names[0].as_str().unwrap());
     for name in names.as_array().unwrap().iter().map(|name| name.as_str().unwrap()) {
         let text = name.try_into().unwrap();
         params.subject_alt_names.push(if name.contains("://") { SanType::URI(text) } else { SanType::DnsName(text) });
     }
-    if is_authority {
+    if is_ca {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     }
     let key = KeyPair::generate().unwrap();

@@ -1,5 +1,5 @@
-//! No request that a protected Ingress claims is served by a less specific, open one. The claims follow ingress-nginx: once one Ingress of
-//! a host uses expressions, every path of that host is one.
+//! No request that a protected Ingress claims is served by a less specific, open one. The claims follow ingress-nginx: once one
+//! Ingress of a host uses expressions, every path of that host is one.
 
 use std::cell::{Cell, RefCell};
 
@@ -88,8 +88,8 @@ async fn check(lab: &mut Lab, generated: Vec<Ingress>) -> Result<usize, TestCase
     let has_regex_host = ingresses.iter().any(|(_, ingress)| ingress.reading != PLAIN);
     let mut served = 0;
     for request in REQUESTS {
-        let answer = lab.ask(&format!("ingress GET a.test{request}")).await;
-        let Some((_, serving)) = ingresses.iter().find(|(service, _)| answer.contains(&format!("backend {service}\n"))) else {
+        let response = lab.ask(&format!("ingress GET a.test{request}")).await;
+        let Some((_, serving)) = ingresses.iter().find(|(service, _)| response.contains(&format!("backend {service}\n"))) else {
             continue;
         };
         served += 1;

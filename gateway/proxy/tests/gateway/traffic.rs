@@ -22,8 +22,8 @@ const PLAIN: &str = "[{Ingress: i, paths: [/ Prefix v1]}]";
 const GRPC: &str = "[{Ingress: i, paths: [/ Prefix v1], annotations: {backend-protocol: GRPC}}]";
 
 async fn backend_of(lab: &Lab, request: &str) -> String {
-    let answer = lab.ask(request).await;
-    answer.lines().find_map(|line| line.strip_prefix("backend ")).unwrap_or(&answer).to_owned()
+    let response = lab.ask(request).await;
+    response.lines().find_map(|line| line.strip_prefix("backend ")).unwrap_or(&response).to_owned()
 }
 
 #[tokio::test]
@@ -52,11 +52,11 @@ async fn a_request_that_waits_for_a_lost_machine_is_repeated_only_if_that_is_saf
         lab.set_backends("v1", Backends { near: vec![lost], far: vec![far.address], lost: Vec::new() });
         let url: Uri = "http://a.test/".parse().unwrap();
         let mut client = Client::connect(lab.address("ingress", 80).unwrap(), &url).await.unwrap();
-        let answer = tokio::spawn(async move { client.send(method, &url, &[]).await.unwrap() });
+        let response = tokio::spawn(async move { client.send(method, &url, &[]).await.unwrap() });
         let (mut connection, _) = silent.accept().await.unwrap();
         connection.read_u8().await.unwrap();
         lab.set_backends("v1", Backends { near: Vec::new(), far: vec![far.address], lost: vec![lost] });
-        assert!(timeout(Duration::from_secs(20), answer).await.unwrap().unwrap().contains(expected), "{method}");
+        assert!(timeout(Duration::from_secs(20), response).await.unwrap().unwrap().contains(expected), "{method}");
         assert_eq!(far.seen.lock().len(), usize::from(method == "GET"));
     }
 }
@@ -72,8 +72,8 @@ async fn a_cookie_keeps_a_client_at_its_endpoint() {
         first.lines().find_map(|line| line.strip_prefix("set-cookie: ")?.strip_suffix("; Path=/; HttpOnly; Max-Age=60")).unwrap();
     let request = format!("ingress GET / | cookie: other=1; {cookie}");
     for _ in 0..3 {
-        let answer = lab.ask(&request).await;
-        assert!(answer.contains("backend a") && !answer.contains("set-cookie"), "{answer}");
+        let response = lab.ask(&request).await;
+        assert!(response.contains("backend a") && !response.contains("set-cookie"), "{response}");
     }
     lab.set_backends("v1", Backends { near: vec![b.address], ..Backends::default() });
     let moved = lab.ask(&request).await;
@@ -86,9 +86,9 @@ async fn a_body_in_chunks_arrives_also_with_get() {
     let mut socket = TcpStream::connect(lab.address("ingress", 80).unwrap()).await.unwrap();
     let request = b"GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\ntransfer-encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n";
     socket.write_all(request).await.unwrap();
-    let mut answer = String::new();
-    socket.read_to_string(&mut answer).await.unwrap();
-    assert!(answer.contains("got 3 bytes"), "{answer}");
+    let mut response = String::new();
+    socket.read_to_string(&mut response).await.unwrap();
+    assert!(response.contains("got 3 bytes"), "{response}");
 }
 
 #[tokio::test]
@@ -130,13 +130,13 @@ async fn connections_outlive_a_new_certificate_a_new_route_and_a_new_proxy() {
     lab.apply(&yaml(&format!("[{{Secret: cert, certificate: [renewed.test]}}, {}]", ingress("v2")))).await;
     assert!(client.send("GET", &url, &[]).await.unwrap().contains("backend v2"));
 
-    let mut newer = Server::new(lab.folder.path(), Limits::default(), Arc::new(SystemClock)).unwrap();
+    let mut newer = Server::new(lab.dir.path(), Limits::default(), Arc::new(SystemClock)).unwrap();
     assert_eq!(newer.update(lab.table.clone()), [""; 0]);
     lab.server.drain();
     let last = client.send("GET", &url, &[]).await.unwrap();
     assert!(last.contains("backend v2") && last.contains("connection: close"), "{last}");
-    let answer = lab.ask("ingress GET https://example.org/").await;
-    assert!(answer.contains("CN=renewed.test") && !answer.contains("connection: close"), "{answer}");
+    let response = lab.ask("ingress GET https://example.org/").await;
+    assert!(response.contains("CN=renewed.test") && !response.contains("connection: close"), "{response}");
     socket.write_all(b"!").await.unwrap();
     assert_eq!(socket.read_u8().await.unwrap(), b'!');
     assert!(lab.server.has_connections());
@@ -155,7 +155,7 @@ async fn requests_are_logged_and_counted_until_their_route_is_gone() {
     })
     .await;
     lab.server.flush_log();
-    let log = std::fs::read_to_string(lab.folder.path().join("access.log")).unwrap();
+    let log = std::fs::read_to_string(lab.dir.path().join("access.log")).unwrap();
     let lines: Vec<serde_json::Value> = log.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert_eq!((&lines[0]["path"], &lines[0]["name"], &lines[1]["code"]), (&"/a/\"x\"".into(), &"i".into(), &404.into()));
     assert_eq!(lines[0]["endpoint"], lab.backends["infra/v1"].address.to_string());
@@ -168,7 +168,7 @@ async fn requests_are_logged_and_counted_until_their_route_is_gone() {
 async fn an_access_log_that_hangs_stops_neither_requests_nor_changes() {
     let mut lab = Lab::with(&yaml(PLAIN)).await;
     // Opening a FIFO without a reader hangs.
-    nix::unistd::mkfifo(&lab.folder.path().join("access.log"), nix::sys::stat::Mode::S_IRWXU).unwrap();
+    nix::unistd::mkfifo(&lab.dir.path().join("access.log"), nix::sys::stat::Mode::S_IRWXU).unwrap();
     let long = format!("ingress GET /{}", "a".repeat(60_000));
     for _ in 0..80 {
         assert!(lab.ask(&long).await.contains("backend v1"));

@@ -8,14 +8,14 @@ use trireme_schema::json::Json;
 
 use super::conditions::{Conditions, Fault, fault, own_entry, with_own_entries};
 use crate::{
-    inputs::{Inputs, has_authority},
+    inputs::{Inputs, has_ca},
     kinds::{CONFIG_MAP, GROUP, Object, Reference, SECRET, SERVICE},
     names::CONTROLLER,
     plan::Plan,
     table::{BackendTls, ServicePort, Trust},
 };
 
-/// The limit of the definition.
+/// The limit of the CRD.
 const MAX_ANCESTORS: usize = 16;
 
 /// A Service, and the name of one of its ports or `None` for all.
@@ -102,12 +102,12 @@ impl<'a> Policy<'a> {
         };
         let validation = &object.spec()["validation"];
         let mut unresolved = None;
-        let mut authorities = String::new();
+        let mut ca_bundle = String::new();
         for reference in validation["caCertificateRefs"].items() {
             let mut reference = Reference::new(reference, CONFIG_MAP, object.namespace());
             reference.key.namespace = object.namespace().to_owned();
-            match read_authorities(&reference, "InvalidKind", inputs) {
-                Ok(text) => authorities += &format!("{text}\n"),
+            match read_ca_certificates(&reference, "InvalidKind", inputs) {
+                Ok(text) => ca_bundle += &format!("{text}\n"),
                 Err(fault) => unresolved = Some(fault),
             }
         }
@@ -117,8 +117,8 @@ impl<'a> Policy<'a> {
             Some(other) => {
                 Err(fault("Invalid", format!("the gateway does not support the well-known CA certificates {other:?}")))
             }
-            None if authorities.is_empty() => Err(fault("NoValidCACertificate", "none of the caCertificateRefs can be used")),
-            None => Ok(Trust::Authorities(authorities.into())),
+            None if ca_bundle.is_empty() => Err(fault("NoValidCACertificate", "none of the caCertificateRefs can be used")),
+            None => Ok(Trust::CaBundle(ca_bundle.into())),
         };
         let names =
             validation["subjectAltNames"].items().iter().filter_map(|name| name["hostname"].as_str().or(name["uri"].as_str()));
@@ -130,19 +130,19 @@ impl<'a> Policy<'a> {
 }
 
 /// `wrong_kind` is the reason for a reference to something else than a ConfigMap or a Secret.
-pub fn read_authorities<'a>(
+pub fn read_ca_certificates<'a>(
     reference: &Reference<'_>,
     wrong_kind: &'static str,
     inputs: &'a Inputs,
 ) -> Result<&'a String, Fault> {
     let key = &reference.key;
     let text = if reference.is(CONFIG_MAP) {
-        inputs.config_maps.get(key).and_then(|map| map.authorities.as_ref())
+        inputs.config_maps.get(key).and_then(|map| map.ca_bundle.as_ref())
     } else if reference.is(SECRET) {
         inputs.secrets.get(key).and_then(|secret| secret.texts().get("ca.crt"))
     } else {
         return Err(fault(wrong_kind, "CA certificates must be in a ConfigMap or a Secret"));
     };
     let message = format!("there is no {} {key} with a certificate in its key ca.crt", reference.kind);
-    text.filter(|text| has_authority(text)).ok_or_else(|| fault("InvalidCACertificateRef", message))
+    text.filter(|text| has_ca(text)).ok_or_else(|| fault("InvalidCACertificateRef", message))
 }

@@ -6,7 +6,7 @@ use trireme_schema::json::Json;
 
 use crate::{kinds::Object, names::CONTROLLER};
 
-/// The definitions allow 32,768.
+/// The CRDs allow 32,768.
 const MESSAGE_LIMIT_CHARACTERS: usize = 2000;
 
 /// Why a condition is not as it should be.
@@ -72,8 +72,8 @@ impl<'a> Conditions<'a> {
     }
 }
 
-/// The entries of a route's `parents` or a policy's `ancestors`, with `own` in place of those of this controller. The order stays, so
-/// that two controllers do not change it in turns.
+/// The entries of a route's `parents` or a policy's `ancestors`, with `own` in place of those of this controller. The order
+/// stays, so that two controllers do not change it in turns.
 pub fn with_own_entries(current: &[Value], own: Vec<Value>) -> Vec<Value> {
     let mut own = own.into_iter();
     let replaced = |entry: &Value| if entry["controllerName"] == CONTROLLER { own.next() } else { Some(entry.clone()) };

@@ -4,14 +4,14 @@ use serde_json::Value;
 use trireme_schema::json::Json;
 
 use super::{
-    backend_tls::read_authorities,
+    backend_tls::read_ca_certificates,
     conditions::{Fault, fault},
     grants::Grants,
 };
 use crate::{
     inputs::Inputs,
     kinds::{CONFIG_MAP, Object, Reference, SECRET},
-    table::{Certificate, ClientCheck, ClientValidation, Demand, Filter, Rule, Target, Upstream},
+    table::{BackendTarget, Certificate, ClientCheck, ClientValidation, Demand, Filter, Rule, Upstream},
 };
 
 /// The API leaves the depth of a chain open.
@@ -32,17 +32,20 @@ pub fn frontend(gateway: &dyn Object, port: u16, grants: &Grants<'_>, inputs: &I
     if wanted.is_null() {
         return None;
     }
-    let mut authorities = String::new();
+    let mut ca_bundle = String::new();
     let mut unresolved = None;
     for reference in wanted["caCertificateRefs"].items() {
         let reference = Reference::new(reference, CONFIG_MAP, gateway.namespace());
-        match grants.check(gateway, &reference).and_then(|()| read_authorities(&reference, "InvalidCACertificateKind", inputs)) {
-            Ok(text) => authorities += &format!("{text}\n"),
+        match grants
+            .check(gateway, &reference)
+            .and_then(|()| read_ca_certificates(&reference, "InvalidCACertificateKind", inputs))
+        {
+            Ok(text) => ca_bundle += &format!("{text}\n"),
             Err(fault) => unresolved = Some(fault),
         }
     }
-    let validation = (!authorities.is_empty()).then(|| ClientValidation {
-        authorities: authorities.into(),
+    let validation = (!ca_bundle.is_empty()).then(|| ClientValidation {
+        ca_bundle: ca_bundle.into(),
         revocations: None,
         max_intermediates: MAX_INTERMEDIATES,
         fails_handshake: !is_insecure(wanted),
@@ -83,7 +86,7 @@ pub fn apply(rule: &mut Rule, validation: Option<&ClientValidation>, certificate
         rule.filters.insert(0, Filter::ClientCertificate(check));
     }
     for backend in &mut rule.backends {
-        if let Target::Upstream(Upstream { tls: Some(tls), .. }) = &mut backend.target {
+        if let BackendTarget::Upstream(Upstream { tls: Some(tls), .. }) = &mut backend.target {
             tls.client_certificate = certificate.cloned();
         }
     }

@@ -90,7 +90,7 @@ fn class_status(class: &dyn Object, inputs: &Inputs) -> Value {
         (!version.starts_with(SUPPORTED_VERSION)).then(|| fault("UnsupportedVersion", message)).as_ref(),
     );
     let mut status = json!({ "conditions": conditions.finish() });
-    // Older definitions would drop the field, and it would be written again and again.
+    // Older CRDs would drop the field, and it would be written again and again.
     if version.starts_with(SUPPORTED_VERSION) {
         status["supportedFeatures"] = FEATURES.split_whitespace().map(|name| json!({ "name": name })).collect();
     }

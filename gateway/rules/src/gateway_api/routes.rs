@@ -20,7 +20,7 @@ use crate::{
     inputs::Inputs,
     kinds::{Object, Reference, SERVICE},
     shards::{OBJECT_LIMIT_BYTES, json_bytes},
-    table::{Backend, ExternalAuth, Filter, Handling, Match, Rule, Target, Timeouts, Upstream},
+    table::{Backend, BackendTarget, ExternalAuth, Filter, Handling, Match, Rule, Timeouts, Upstream},
 };
 
 /// The values of `appProtocol` that need TLS, for which only a BackendTLSPolicy says whom to trust.
@@ -38,7 +38,8 @@ pub struct Route {
     pub services: BTreeSet<ObjectKey>,
 }
 
-/// What a backend gets. Only requests may return to the gateway: connections carry no count of their hops, and copies would multiply.
+/// What a backend gets. Only requests may return to the gateway: connections carry no count of their hops, and copies would
+/// multiply.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Traffic {
     Requests,
@@ -105,7 +106,7 @@ impl Reader<'_> {
         let mut backends = Vec::new();
         for backend in rule["backendRefs"].items() {
             let weight = backend["weight"].as_u64().map_or(1, |weight| weight.try_into().unwrap_or(u32::MAX));
-            let target = self.upstream(backend, traffic).map_or(Target::Invalid(self.failure()), Target::Upstream);
+            let target = self.upstream(backend, traffic).map_or(BackendTarget::Invalid(self.failure()), BackendTarget::Upstream);
             backends.push(Backend { weight, filters: self.filters(&backend["filters"])?, ..Backend::new(target) });
         }
         let common = Rule {

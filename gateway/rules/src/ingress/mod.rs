@@ -1,5 +1,5 @@
-//! Ingresses. Each class has one front with the ports 80 and 443, which all its Ingresses share. The nodes have these ports only once,
-//! so the classes that use them share one front.
+//! Ingresses. Each class has one front with the ports 80 and 443, which all its Ingresses share. The nodes have these ports only
+//! once, so the classes that use them share one front.
 
 mod access;
 mod auth_request;
@@ -43,7 +43,7 @@ use crate::{
     plan::{Plan, by_rank},
     shards,
     subject::Subject,
-    table::{Backend, Host, Item, Listener, ListenerTls, Port, Protocol, Rule, Target, Timeouts, UNAVAILABLE, Wildcard},
+    table::{Backend, BackendTarget, Host, Item, Listener, ListenerTls, Port, Protocol, Rule, Timeouts, UNAVAILABLE, Wildcard},
 };
 
 const SERVICE_PREFIX: &str = "ingress";
@@ -221,7 +221,11 @@ fn add_default_backend(plan: &mut Plan, front: &Front, settings: &Settings<'_>) 
     let rule = Rule {
         source: front.owner.source(),
         filters: [settings.blocks.clone(), settings.header_changes.clone()].concat(),
-        backends: vec![Backend::new(if settings.is_closed { Target::Invalid(UNAVAILABLE) } else { Target::Upstream(upstream) })],
+        backends: vec![Backend::new(if settings.is_closed {
+            BackendTarget::Invalid(UNAVAILABLE)
+        } else {
+            BackendTarget::Upstream(upstream)
+        })],
         timeouts: Timeouts { read: Some(forwarding::READ_TIMEOUT_MS), ..Timeouts::default() },
         handling: Arc::new(settings.handling.clone()),
         ..Rule::default()

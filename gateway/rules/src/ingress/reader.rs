@@ -20,7 +20,7 @@ use crate::{
     plan::Plan,
     shards::OBJECT_LIMIT_BYTES,
     subject::Subject,
-    table::{Backend, Filter, Handling, Match, PathMatch, Rule, Target, UNAVAILABLE, covers},
+    table::{Backend, BackendTarget, Filter, Handling, Match, PathMatch, Rule, UNAVAILABLE, covers},
     variables::OF_ENTRY,
 };
 
@@ -91,7 +91,7 @@ impl<'a> Reader<'a> {
         let filters = if self.options.is_closed { None } else { self.filters(plan, entry, tls) };
         let Some(filters) = filters else {
             // A rule with a backend keeps the path for its namespace.
-            let backends = vec![Backend::new(Target::Invalid(UNAVAILABLE))];
+            let backends = vec![Backend::new(BackendTarget::Invalid(UNAVAILABLE))];
             return Rule { backends, ..Rule::refusing(self.subject.source(), Match::default(), UNAVAILABLE) };
         };
         let mut rule = Rule {
@@ -158,12 +158,12 @@ impl<'a> Reader<'a> {
     pub fn backend(&self, plan: &mut Plan, entry: &Entry<'_>, forwarding: &Forwarding) -> Backend {
         let service = entry.service().ok_or_else(|| "the gateway routes only to Services".to_owned());
         let target = match service.and_then(|(name, port)| self.scope.backend(name, port)) {
-            Ok(found) => Target::Upstream(forwarding.speak_to(found)),
+            Ok(found) => BackendTarget::Upstream(forwarding.speak_to(found)),
             // An Ingress that only redirects often names a Service that does not exist.
-            Err(_) if self.options.redirects.redirect.is_some() => Target::Invalid(UNAVAILABLE),
+            Err(_) if self.options.redirects.redirect.is_some() => BackendTarget::Invalid(UNAVAILABLE),
             Err(why) => {
                 plan.warn(&self.subject, "InvalidBackend", format!("{} returns {UNAVAILABLE}: {why}", entry.describe()));
-                Target::Invalid(UNAVAILABLE)
+                BackendTarget::Invalid(UNAVAILABLE)
             }
         };
         Backend { balance: self.options.forwarding.balance.clone(), ..Backend::new(target) }

@@ -1,5 +1,5 @@
-//! What applies to a whole host, as it does to a `server` of nginx: TLS, client certificates, aliases and the root's redirect. Only the
-//! Ingresses of the host's holder decide about that, and the oldest that has an annotation wins.
+//! What applies to a whole host, as it does to a `server` of nginx: TLS, client certificates, aliases and the root's redirect.
+//! Only the Ingresses of the host's holder decide about that, and the oldest that has an annotation wins.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use super::{
 use crate::{
     plan::Plan,
     shards::{OBJECT_LIMIT_BYTES, json_bytes},
-    table::{Backend, Filter, Host, Item, Listener, ListenerTls, Protocol, Rule, Target, Upstream, Wildcard, covers},
+    table::{Backend, BackendTarget, Filter, Host, Item, Listener, ListenerTls, Protocol, Rule, Upstream, Wildcard, covers},
 };
 
 pub struct Servers<'a> {
@@ -99,7 +99,8 @@ impl<'a> Servers<'a> {
         tls
     }
 
-    /// The rule for the connections of a host with `ssl-passthrough`. As in ingress-nginx, they go to the backend of the path `/`.
+    /// The rule for the connections of a host with `ssl-passthrough`. As in ingress-nginx, they go to the backend of the path
+    /// `/`.
     fn passthrough(&self, plan: &mut Plan, host: &str) -> Option<Rule> {
         let asking = self.deciders(host).find(|reader| reader.options.host.passes_tls)?;
         let entries =
@@ -207,8 +208,8 @@ impl<'a> Servers<'a> {
 
 /// Unlike ingress-nginx, the gateway applies the source ranges to these connections.
 fn passthrough_rule(reader: &Reader<'_>, mut backend: Backend) -> Rule {
-    if let Target::Upstream(upstream) = &backend.target {
-        backend = Backend::new(Target::Upstream(Upstream { tls: None, is_http2: false, ..upstream.clone() }));
+    if let BackendTarget::Upstream(upstream) = &backend.target {
+        backend = Backend::new(BackendTarget::Upstream(Upstream { tls: None, is_http2: false, ..upstream.clone() }));
     }
     let mut sources = reader.rule_with(reader.options.access.sources.clone()).filters;
     sources.retain(|filter| matches!(filter, Filter::AllowSources(_) | Filter::DenySources(_)));

@@ -3,7 +3,7 @@
 use super::{scope::Scope, tls_policy::policy};
 use crate::{
     annotations::Annotations,
-    inputs::has_authority,
+    inputs::has_ca,
     patterns::regex,
     table::{BackendTls, ClientCheck, ClientValidation, Demand, Trust},
 };
@@ -28,10 +28,9 @@ pub fn clients(annotations: &mut Annotations<'_>, scope: Scope<'_>) -> Option<Cl
         Some("optional_no_ca") => Demand::Nothing,
         _ => Demand::Valid,
     };
-    let (authorities, revocations) =
-        authorities(secret, scope).map_err(|why| annotations.invalid("auth-tls-secret", &why)).ok()?;
+    let (ca_bundle, revocations) = ca_bundle(secret, scope).map_err(|why| annotations.invalid("auth-tls-secret", &why)).ok()?;
     let validation = ClientValidation {
-        authorities: authorities.into(),
+        ca_bundle: ca_bundle.into(),
         revocations: revocations.map(Into::into),
         max_intermediates,
         fails_handshake: false,
@@ -41,19 +40,20 @@ pub fn clients(annotations: &mut Annotations<'_>, scope: Scope<'_>) -> Option<Cl
 }
 
 /// The keys `ca.crt` and `ca.crl` of a Secret.
-fn authorities<'a>(secret: &str, scope: Scope<'a>) -> Result<(&'a str, Option<&'a str>), String> {
+fn ca_bundle<'a>(secret: &str, scope: Scope<'a>) -> Result<(&'a str, Option<&'a str>), String> {
     let key = scope.key(secret)?;
     let texts = scope.inputs.secrets.existing(&key)?.texts();
-    let authorities = texts.get("ca.crt").filter(|text| has_authority(text));
-    let authorities = authorities.ok_or_else(|| format!("the Secret {key} has no certificate in its key ca.crt"))?;
+    let ca_bundle = texts.get("ca.crt").filter(|text| has_ca(text));
+    let ca_bundle = ca_bundle.ok_or_else(|| format!("the Secret {key} has no certificate in its key ca.crt"))?;
     let revocations = texts.get("ca.crl").map(String::as_str);
     if revocations.is_some_and(|text| crate::keys::revoked(text).is_none()) {
         return Err(format!("the Secret {key} has no revocation list in PEM in its key ca.crl"));
     }
-    Ok((authorities, revocations))
+    Ok((ca_bundle, revocations))
 }
 
-/// As in ingress-nginx, the backend's certificate is checked only on request. Without `proxy-ssl-name`, the name is left to the caller.
+/// As in ingress-nginx, the backend's certificate is checked only on request. Without `proxy-ssl-name`, the name is left to the
+/// caller.
 pub fn backend(annotations: &mut Annotations<'_>, scope: Scope<'_>) -> BackendTls {
     let secret = annotations.text("proxy-ssl-secret");
     let mut tls = BackendTls {
@@ -83,7 +83,7 @@ fn add_secret(tls: &mut BackendTls, secret: &str, verifies: bool, scope: Scope<'
         tls.client_certificate = Some(scope.inputs.secrets.certificate(&key)?.certificate);
     }
     if verifies {
-        tls.trust = Trust::Authorities(authorities(secret, scope)?.0.into());
+        tls.trust = Trust::CaBundle(ca_bundle(secret, scope)?.0.into());
     }
     Ok(())
 }

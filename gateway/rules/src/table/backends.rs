@@ -9,7 +9,7 @@ use super::{Certificate, Filter, TlsPolicy, is_default};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backend {
     pub weight: u32,
-    pub target: Target,
+    pub target: BackendTarget,
     pub filters: Vec<Filter>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub balance: Balance,
@@ -21,7 +21,7 @@ pub struct Backend {
 }
 
 impl Backend {
-    pub fn new(target: Target) -> Backend {
+    pub fn new(target: BackendTarget) -> Backend {
         Backend { weight: 1, target, filters: Vec::new(), balance: Balance::default(), is_canary: false, ignores_affinity: false }
     }
 }
@@ -38,7 +38,7 @@ pub enum Balance {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Target {
+pub enum BackendTarget {
     Upstream(Upstream),
     /// Its share of the requests gets this code.
     Invalid(u16),
@@ -100,7 +100,8 @@ pub enum Trust {
     Anybody,
     System,
     /// PEM.
-    Authorities(Arc<str>),
+    #[serde(rename = "Authorities")]
+    CaBundle(Arc<str>),
 }
 
 /// In milliseconds.

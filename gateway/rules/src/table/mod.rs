@@ -1,7 +1,7 @@
 //! What a gateway does with each connection and request.
 //!
-//! The port and the host name choose a [`Listener`]. It names a set of routes. Of the [`Host`]s of that set, the gateway tries the
-//! one with the exact name, then those with wildcards, then the one without a name. It takes the first [`Rule`] that matches.
+//! The port and the host name choose a [`Listener`]. It names a set of routes. Of the [`Host`]s of that set, the gateway tries
+//! the one with the exact name, then those with wildcards, then the one without a name. It takes the first [`Rule`] that matches.
 //!
 //! Nodes of the previous release read this table too. They skip fields that they do not know, but cannot read a new variant, so
 //! `compatibility.rs` stores a stand-in for each rule that has one.
@@ -96,8 +96,8 @@ pub struct Host {
     pub hostname: String,
     pub wildcard: Wildcard,
     pub rules: Vec<Rule>,
-    /// The namespace that this host of Ingresses belongs to. A request that matches none of the rules goes on only to rules of that
-    /// namespace.
+    /// The namespace that this host of Ingresses belongs to. A request that matches none of the rules goes on only to rules of
+    /// that namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub holder: Option<String>,
 }
@@ -115,7 +115,7 @@ pub struct Rule {
     pub matches: Match,
     /// In the order in which they act on a request.
     pub filters: Vec<Filter>,
-    /// Without any, the answer is 500.
+    /// Without any, the response is 500.
     pub backends: Vec<Backend>,
     pub timeouts: Timeouts,
     pub affinity: Option<Affinity>,
@@ -218,7 +218,7 @@ impl Item {
         for rule in &host.rules {
             upstreams.extend(rule.all_filters().flat_map(Filter::upstreams));
             for backend in &rule.backends {
-                if let Target::Upstream(upstream) = &backend.target {
+                if let BackendTarget::Upstream(upstream) = &backend.target {
                     upstreams.push(upstream);
                 }
             }

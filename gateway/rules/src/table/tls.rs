@@ -46,7 +46,8 @@ pub struct TlsPolicy {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ClientValidation {
     /// PEM.
-    pub authorities: Arc<str>,
+    #[serde(rename = "authorities")]
+    pub ca_bundle: Arc<str>,
     /// Certificate revocation lists in PEM.
     pub revocations: Option<Arc<str>>,
     pub max_intermediates: u32,
@@ -57,7 +58,7 @@ pub struct ClientValidation {
 impl ClientValidation {
     pub fn digest(&self) -> u64 {
         let revocations = self.revocations.as_deref().unwrap_or_default();
-        let hash = Sha256::digest(format!("{}\0{revocations}\0{}", self.authorities, self.max_intermediates));
+        let hash = Sha256::digest(format!("{}\0{revocations}\0{}", self.ca_bundle, self.max_intermediates));
         hash[..8].iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
     }
 }
@@ -65,7 +66,8 @@ impl ClientValidation {
 /// What a rule demands of the certificate of the client's connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientCheck {
-    /// The [digest](ClientValidation::digest) of the validation that must have judged it. A client chooses the name in its handshake.
+    /// The [digest](ClientValidation::digest) of the validation that must have judged it. A client chooses the name in its
+    /// handshake.
     pub validation: u64,
     pub demand: Demand,
     /// An expression for the subject, in the form of RFC 2253.

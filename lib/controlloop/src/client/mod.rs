@@ -1,8 +1,9 @@
 //! A Kubernetes client that knows all masters and fails over between them.
 //!
 //! All masters have certificates for the same names. So the client always connects to `kubernetes`, and its connector chooses the
-//! master: the first one that accepts a connection and finishes the TLS handshake in time. The state machine in [`failover`] decides
-//! when the client leaves that master, and lengthens the timeouts while the masters are busy. The other modules only report to it.
+//! master: the first one that accepts a connection and finishes the TLS handshake in time. The state machine in [`failover`]
+//! decides when the client leaves that master, and lengthens the timeouts while the masters are busy. The other modules only
+//! report to it.
 
 mod failover;
 #[cfg(test)]
@@ -62,8 +63,8 @@ pub fn connect_to(masters: Arc<Masters>, tls: ClientConfig) -> anyhow::Result<ku
     connect_with_pings(masters, tls, PING_INTERVAL)
 }
 
-/// As [`connect_to`], for a node that renews its Lease at the interval `heartbeat`. It needs only one ping in between. More would be
-/// most of the packets of an idle cluster.
+/// As [`connect_to`], for a node that renews its Lease at the interval `heartbeat`. It needs only one ping in between. More would
+/// be most of the packets of an idle cluster.
 pub fn connect_node(masters: Arc<Masters>, tls: ClientConfig, heartbeat: Duration) -> anyhow::Result<kube::Client> {
     connect_with_pings(masters, tls, (heartbeat / 2).clamp(PING_INTERVAL, MAX_PING_INTERVAL))
 }
@@ -315,9 +316,9 @@ mod tests {
         let other_maps = maps.clone();
         let use_once = move || other.block_on(other_maps.get("made")).map(|_| other);
         let stalled = trireme_system::spawn_blocking(use_once).await.unwrap().unwrap();
-        let answer = maps.get("made").await;
+        let response = maps.get("made").await;
         stalled.shutdown_background();
-        answer.unwrap();
+        response.unwrap();
     }
 
     #[tokio::test]

@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use trireme_transport::node_feed::{Frame, Row};
 
 pub use self::reader::{FeedReader, Refused};
-use self::target::Target;
+use self::target::FeedSink;
 use crate::{
     informer::{Informer, Watched},
     retry::Retry,
@@ -27,7 +27,7 @@ const MALFORMED_PAUSE: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(crate) struct NodeFeed {
     /// By the plural of their kinds.
-    targets: BTreeMap<String, Box<dyn Target>>,
+    targets: BTreeMap<String, Box<dyn FeedSink>>,
     /// Rows up to this revision have come already. A batch of another master, or of a compacted log, can have them again.
     revision: u64,
     /// The objects that have come since a restart, by resource and path. Informers get them when they are complete.

@@ -13,7 +13,7 @@ use crate::{
     retry::Retry,
 };
 
-pub trait Target: Send + Sync {
+pub trait FeedSink: Send + Sync {
     fn apply_row(&self, row: &Row);
 
     /// `rows` are all objects of the kind.
@@ -34,7 +34,7 @@ fn remove<K: Watched>(informer: &Informer<K>, key: ObjectKey) {
     }
 }
 
-impl<K: Watched> Target for Arc<Informer<K>> {
+impl<K: Watched> FeedSink for Arc<Informer<K>> {
     fn apply_row(&self, row: &Row) {
         match row.projection.as_deref().map(serde_json::from_str::<K>) {
             None => remove(self, key_of(row)),

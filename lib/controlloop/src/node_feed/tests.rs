@@ -24,13 +24,13 @@ fn batch(rows: &[(u64, &str, bool)]) -> Frame {
     Frame::Batch(Batch::of(&rows.iter().map(row).collect::<Vec<_>>().iter().collect::<Vec<_>>()))
 }
 
-/// Each request for the feed gets the next of `answers`; `None` is a refusal. The last stream stays open. Returns the queries and the
-/// changes of Nodes after ten minutes.
-async fn follow(api: &FakeApi, answers: Vec<Option<Vec<Frame>>>) -> (Vec<String>, Vec<String>) {
+/// Each request for the feed gets the next of `responses`; `None` is a refusal. The last stream stays open. Returns the queries
+/// and the changes of Nodes after ten minutes.
+async fn follow(api: &FakeApi, responses: Vec<Option<Vec<Frame>>>) -> (Vec<String>, Vec<String>) {
     let queries = Arc::new(Mutex::new(Vec::new()));
     let (asked, others) = (queries.clone(), api.client());
     let service = tower::service_fn(move |request: Request<Body>| {
-        let (asked, others, answers) = (asked.clone(), others.clone(), answers.clone());
+        let (asked, others, responses) = (asked.clone(), others.clone(), responses.clone());
         async move {
             if request.uri().path() != PATH {
                 return others
@@ -40,10 +40,10 @@ async fn follow(api: &FakeApi, answers: Vec<Option<Vec<Frame>>>) -> (Vec<String>
             }
             let number = asked.lock().len();
             asked.lock().push(request.uri().query().unwrap().to_owned());
-            let answer = answers.get(number).cloned().unwrap_or(Some(Vec::new()));
-            let status = if answer.is_some() { 200 } else { 403 };
-            let rest = stream::pending::<Bytes>().take(usize::from(number + 1 >= answers.len()));
-            let frames = stream::iter(answer.unwrap_or_default()).map(|frame| frame.encode()).chain(rest);
+            let reply = responses.get(number).cloned().unwrap_or(Some(Vec::new()));
+            let status = if reply.is_some() { 200 } else { 403 };
+            let rest = stream::pending::<Bytes>().take(usize::from(number + 1 >= responses.len()));
+            let frames = stream::iter(reply.unwrap_or_default()).map(|frame| frame.encode()).chain(rest);
             let body = StreamBody::new(frames.map(|bytes| Ok::<_, Infallible>(hyper::body::Frame::data(bytes))));
             Ok(Response::builder().status(status).body(body.map_err(BoxError::from).boxed_unsync()).unwrap())
         }
@@ -66,13 +66,13 @@ async fn follow(api: &FakeApi, answers: Vec<Option<Vec<Frame>>>) -> (Vec<String>
 
 #[tokio::test(start_paused = true)]
 async fn a_resumed_feed_repeats_nothing_and_a_restart_is_applied_only_when_it_is_complete() {
-    let answers = vec![
+    let responses = vec![
         vec![Frame::Restart, batch(&[(1, "a", true), (2, "b", true)]), Frame::Complete(2), batch(&[(4, "a", false)])],
         vec![batch(&[(1, "a", true), (5, "b", true)])],
         vec![Frame::Restart, batch(&[(1, "a", true)])],
         vec![Frame::Restart, batch(&[(1, "a", true)]), batch(&[(4, "a", false), (8, "c", true)]), Frame::Complete(9)],
     ];
-    let (queries, changes) = follow(&FakeApi::default(), answers.into_iter().map(Some).collect()).await;
+    let (queries, changes) = follow(&FakeApi::default(), responses.into_iter().map(Some).collect()).await;
     assert_eq!(queries[..5], ["after=0", "after=4", "after=5", "after=0", "after=9"]);
     assert_eq!(changes, ["+a", "+b", "-a", "~b", "+c", "-b"]);
 }

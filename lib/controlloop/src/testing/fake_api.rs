@@ -33,7 +33,7 @@ struct PlannedFailure {
 enum FailureKind {
     StatusCode(u16),
     Panic,
-    NoAnswer,
+    NoResponse,
 }
 
 #[derive(Default)]
@@ -102,9 +102,9 @@ impl FakeApi {
         self.plan_failure(method, path_part, FailureKind::Panic, times);
     }
 
-    /// As [`Self::fail`], but the requests never get an answer.
+    /// As [`Self::fail`], but the requests never get a response.
     pub fn hang_at(&self, method: Method, path_part: &str, times: usize) {
-        self.plan_failure(method, path_part, FailureKind::NoAnswer, times);
+        self.plan_failure(method, path_part, FailureKind::NoResponse, times);
     }
 
     fn plan_failure(&self, method: Method, path_part: &str, kind: FailureKind, remaining: usize) {
@@ -260,7 +260,7 @@ impl FakeApi {
         match self.planned_failure(&parts.method, &path) {
             Some(FailureKind::StatusCode(code)) => return error(code, "InternalError", "planned failure"),
             Some(FailureKind::Panic) => panic!("planned panic"),
-            Some(FailureKind::NoAnswer) => std::future::pending().await,
+            Some(FailureKind::NoResponse) => std::future::pending().await,
             None => {}
         }
         let custom_group = self.get("customresourcedefinitions", "widgets.example.com").map(|_| CUSTOM_GROUP);

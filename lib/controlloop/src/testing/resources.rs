@@ -68,7 +68,7 @@ const RESOURCES: &[ResourceKind] = &[
     namespaced("Widget", "widgets", "example.com/v1beta1"),
 ];
 
-/// The group of `Widget`, which is only served while a definition of it exists. Its preferred version has no resources.
+/// The group of `Widget`, which is only served while a CRD of it exists. Its preferred version has no resources.
 pub const CUSTOM_GROUP: &str = "example.com";
 
 impl ResourceKind {

@@ -1,4 +1,4 @@
-//! The kind `Drill`, and what the node that observes one reports. The schema is in `controllers/src/zones/definitions.yaml`.
+//! The kind `Drill`, and what the node that observes one reports. The schema is in `controllers/src/zones/crds.yaml`.
 
 use std::{net::SocketAddr, time::Duration};
 

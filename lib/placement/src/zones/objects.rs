@@ -1,4 +1,4 @@
-//! The kinds `Zone` and `ZonePolicy`. Their schemas are in `controllers/src/zones/definitions.yaml`.
+//! The kinds `Zone` and `ZonePolicy`. Their schemas are in `controllers/src/zones/crds.yaml`.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use serde::{Deserialize, Serialize};

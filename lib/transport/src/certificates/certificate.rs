@@ -29,7 +29,7 @@ impl Certificate {
         Self::from_der(der.context("it is not PEM")?)
     }
 
-    /// Parses all certificates in a PEM text. While the authority is replaced, `ca.crt` has two.
+    /// Parses all certificates in a PEM text. While the CA is replaced, `ca.crt` has two.
     pub fn parse_all(pem: &str) -> Result<Vec<Self>> {
         CertificateDer::pem_slice_iter(pem.as_bytes()).map(|der| Self::from_der(der.context("it is not PEM")?)).collect()
     }
@@ -78,25 +78,25 @@ impl Certificate {
         self.lifetime().is_due(self.left_seconds(now))
     }
 
-    /// Whether `authority` has signed the certificate, even if it has expired.
-    pub fn is_signed_by(&self, authority: &Certificate) -> bool {
-        self.parsed.check_issuer(&authority.parsed).is_ok()
+    /// Whether `ca` has signed the certificate, even if it has expired.
+    pub fn is_signed_by(&self, ca: &Certificate) -> bool {
+        self.parsed.check_issuer(&ca.parsed).is_ok()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::certificates::Authority;
+    use crate::certificates::CertificateAuthority;
 
     #[test]
     fn parsing_returns_the_issued_fields() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let now: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
-        let authority = Authority::open(folder.path(), now).unwrap();
+        let ca = CertificateAuthority::open(dir.path(), now).unwrap();
         let subject =
             Subject::api("m1", vec!["10.0.0.1".parse().unwrap(), "fd00::1".parse().unwrap()], &["lb.example".to_owned()]);
-        let credentials = authority.issue(&subject, Lifetime::days(90), now).unwrap();
+        let credentials = ca.issue(&subject, Lifetime::days(90), now).unwrap();
         let read = Certificate::parse(&credentials.certificate).unwrap();
         assert_eq!(read.subject, subject);
         assert_eq!(read.lifetime(), Lifetime::days(90));
@@ -104,22 +104,22 @@ mod tests {
         assert!(!read.is_due(now));
         assert!(read.is_due("2026-03-03T00:00:00Z".parse().unwrap()));
 
-        let own = Certificate::parse(authority.certificate()).unwrap();
+        let own = Certificate::parse(ca.certificate()).unwrap();
         assert!(read.is_signed_by(&own));
         let other = tempfile::tempdir().unwrap();
-        let other = Authority::open(other.path(), now).unwrap();
-        assert!(!read.is_signed_by(&Certificate::parse(other.certificate()).unwrap()), "another authority with the same name");
+        let other = CertificateAuthority::open(other.path(), now).unwrap();
+        assert!(!read.is_signed_by(&Certificate::parse(other.certificate()).unwrap()), "another CA with the same name");
         assert!(Certificate::parse("nothing").is_err());
     }
 
     #[test]
-    fn a_certificate_expires_no_later_than_its_authority() {
-        let folder = tempfile::tempdir().unwrap();
+    fn a_certificate_expires_no_later_than_its_ca() {
+        let dir = tempfile::tempdir().unwrap();
         let now: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
-        let authority = Authority::open(folder.path(), now).unwrap();
-        let end = Certificate::parse(authority.certificate()).unwrap().not_after;
+        let ca = CertificateAuthority::open(dir.path(), now).unwrap();
+        let end = Certificate::parse(ca.certificate()).unwrap().not_after;
         let late: Timestamp = "2035-06-01T00:00:00Z".parse().unwrap();
-        let credentials = authority.issue(&Subject::admin(), Lifetime::days(365), late).unwrap();
+        let credentials = ca.issue(&Subject::admin(), Lifetime::days(365), late).unwrap();
         assert_eq!(Certificate::parse(&credentials.certificate).unwrap().not_after, end);
     }
 }

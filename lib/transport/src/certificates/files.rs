@@ -29,7 +29,7 @@ pub struct Credentials {
     pub key: String,
 }
 
-/// The files that a process needs for TLS: the authority's certificate, its own certificate, and its key.
+/// The files that a process needs for TLS: the CA's certificate, its own certificate, and its key.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct TlsPaths {
     pub ca: PathBuf,
@@ -38,39 +38,39 @@ pub struct TlsPaths {
 }
 
 /// The files of the administrator's certificate in a local cluster.
-pub fn admin_paths(folder: &Path) -> TlsPaths {
-    TlsPaths::in_folder(folder, "admin")
+pub fn admin_paths(dir: &Path) -> TlsPaths {
+    TlsPaths::in_dir(dir, "admin")
 }
 
 impl TlsPaths {
     /// `<name>.crt` and `<name>.key` beside `ca.crt`.
-    pub fn in_folder(folder: &Path, name: &str) -> Self {
-        let files = KeyFolder::new(folder);
+    pub fn in_dir(dir: &Path, name: &str) -> Self {
+        let files = KeyDir::new(dir);
         Self { ca: files.certificate("ca"), certificate: files.certificate(name), key: files.key(name) }
     }
 }
 
-/// A folder of `<name>.crt` and `<name>.key` files.
-pub struct KeyFolder {
-    folder: PathBuf,
+/// A directory of `<name>.crt` and `<name>.key` files.
+pub struct KeyDir {
+    dir: PathBuf,
 }
 
-impl KeyFolder {
-    pub fn new(folder: &Path) -> Self {
-        Self { folder: folder.to_owned() }
+impl KeyDir {
+    pub fn new(dir: &Path) -> Self {
+        Self { dir: dir.to_owned() }
     }
 
     pub fn certificate(&self, name: &str) -> PathBuf {
-        self.folder.join(format!("{name}.crt"))
+        self.dir.join(format!("{name}.crt"))
     }
 
     pub fn key(&self, name: &str) -> PathBuf {
-        self.folder.join(format!("{name}.key"))
+        self.dir.join(format!("{name}.key"))
     }
 
     /// Writes both files, or replaces them.
     pub fn write(&self, name: &str, credentials: &Credentials) -> Result<()> {
-        create_private_folder(&self.folder)?;
+        create_private_dir(&self.dir)?;
         // If the existing files do not match, there is no key to keep.
         let before = self.read(name).map(|before| before.key).unwrap_or_default();
         write_private(&self.key(name), [before, credentials.key.clone()].concat().as_bytes())?;
@@ -86,12 +86,12 @@ impl KeyFolder {
         read_credentials(&self.certificate(name), &self.key(name))
     }
 
-    /// The names of the certificates in the folder, without the authority's.
+    /// The names of the certificates in the directory, without the CA's.
     pub fn names(&self) -> Result<Vec<String>> {
-        let entries = fs::read_dir(&self.folder).with_context(|| format!("cannot read {}", self.folder.display()))?;
+        let entries = fs::read_dir(&self.dir).with_context(|| format!("cannot read {}", self.dir.display()))?;
         let mut names = Vec::new();
         for entry in entries {
-            let path = entry.with_context(|| format!("cannot read {}", self.folder.display()))?.path();
+            let path = entry.with_context(|| format!("cannot read {}", self.dir.display()))?.path();
             let stem = path.file_stem().map(|stem| stem.to_string_lossy().into_owned());
             if path.extension().is_some_and(|extension| extension == "crt")
                 && let Some(name) = stem.filter(|name| name != "ca")
@@ -103,9 +103,9 @@ impl KeyFolder {
         Ok(names)
     }
 
-    /// Locks the folder, so that only one process renews its certificates at a time. Blocks.
+    /// Locks the directory, so that only one process renews its certificates at a time. Blocks.
     pub fn lock(&self) -> Result<Flock<File>> {
-        let path = self.folder.join(".lock");
+        let path = self.dir.join(".lock");
         let mut options = OpenOptions::new();
         let file = options.create(true).truncate(false).write(true).mode(0o600).open(&path);
         let file = file.with_context(|| format!("cannot open {}", path.display()))?;
@@ -177,13 +177,13 @@ fn key_blocks(text: &str) -> Vec<String> {
     blocks
 }
 
-/// Creates a folder that only its owner can access.
-pub fn create_private_folder(folder: &Path) -> Result<()> {
+/// Creates a directory that only its owner can access.
+pub fn create_private_dir(dir: &Path) -> Result<()> {
     fs::DirBuilder::new()
         .recursive(true)
         .mode(0o700)
-        .create(folder)
-        .with_context(|| format!("cannot create the directory {}", folder.display()))
+        .create(dir)
+        .with_context(|| format!("cannot create the directory {}", dir.display()))
 }
 
 /// Writes a file that only its owner can read, durably and atomically.
@@ -198,7 +198,7 @@ pub fn partial(path: &Path) -> PathBuf {
     PathBuf::from(name)
 }
 
-/// As [`write_private`], for several files in one folder. When all new files are complete, they replace the old ones in this
+/// As [`write_private`], for several files in one directory. When all new files are complete, they replace the old ones in this
 /// order. File systems keep the order after a crash.
 fn replace(files: &[(&Path, &[u8])]) -> Result<()> {
     let each = |step: &dyn Fn(&Path, &[u8]) -> std::io::Result<()>| {
@@ -217,8 +217,8 @@ fn replace(files: &[(&Path, &[u8])]) -> Result<()> {
     })?;
     each(&|path, _| fs::rename(partial(path), path))?;
     each(&|path, _| {
-        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-        File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
+        let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
+        File::open(dir.unwrap_or(Path::new(".")))?.sync_all()
     })
 }
 
@@ -227,22 +227,22 @@ mod tests {
     use jiff::Timestamp;
 
     use super::*;
-    use crate::certificates::{Authority, Lifetime, Subject};
+    use crate::certificates::{CertificateAuthority, Lifetime, Subject};
 
     fn now() -> Timestamp {
         "2026-01-01T00:00:00Z".parse().unwrap()
     }
 
-    fn authority(folder: &Path) -> Authority {
-        Authority::open(folder, now()).unwrap()
+    fn ca(dir: &Path) -> CertificateAuthority {
+        CertificateAuthority::open(dir, now()).unwrap()
     }
 
     #[test]
     fn an_interrupted_replacement_leaves_a_matching_key() {
-        let folder = tempfile::tempdir().unwrap();
-        let authority = authority(folder.path());
-        let files = KeyFolder::new(folder.path());
-        let [old, new] = [(); 2].map(|()| authority.issue(&Subject::admin(), Lifetime::days(30), now()).unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let ca = ca(dir.path());
+        let files = KeyDir::new(dir.path());
+        let [old, new] = [(); 2].map(|()| ca.issue(&Subject::admin(), Lifetime::days(30), now()).unwrap());
         files.write("admin", &old).unwrap();
         // The intermediate states of a replacement, in order.
         write_private(&files.key("admin"), [old.key.clone(), new.key.clone()].concat().as_bytes()).unwrap();
@@ -256,8 +256,8 @@ mod tests {
 
     #[test]
     fn no_file_is_replaced_before_all_are_written() {
-        let folder = tempfile::tempdir().unwrap();
-        let [one, other] = ["a.crt", "a.key"].map(|name| folder.path().join(name));
+        let dir = tempfile::tempdir().unwrap();
+        let [one, other] = ["a.crt", "a.key"].map(|name| dir.path().join(name));
         let texts = || [&one, &other].map(|path| fs::read_to_string(path).unwrap());
         replace(&[(&one, b"1"), (&other, b"1")]).unwrap();
         fs::create_dir(partial(&other)).unwrap();
@@ -268,16 +268,16 @@ mod tests {
         fs::remove_dir(partial(&other)).unwrap();
         replace(&[(&one, b"3"), (&other, b"3")]).unwrap();
         assert_eq!(texts(), ["3", "3"]);
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 2);
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
     }
 
     #[test]
     fn a_key_that_does_not_match_is_an_error() {
-        let folder = tempfile::tempdir().unwrap();
-        let authority = authority(folder.path());
-        let files = KeyFolder::new(folder.path());
-        files.write("a", &authority.issue(&Subject::admin(), Lifetime::days(30), now()).unwrap()).unwrap();
-        files.write("b", &authority.issue(&Subject::admin(), Lifetime::days(30), now()).unwrap()).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let ca = ca(dir.path());
+        let files = KeyDir::new(dir.path());
+        files.write("a", &ca.issue(&Subject::admin(), Lifetime::days(30), now()).unwrap()).unwrap();
+        files.write("b", &ca.issue(&Subject::admin(), Lifetime::days(30), now()).unwrap()).unwrap();
         let mixed = read_credentials(&files.certificate("a"), &files.key("b"));
         assert!(format!("{:#}", mixed.err().unwrap()).contains("do not match"));
         fs::write(files.key("b"), "no key").unwrap();

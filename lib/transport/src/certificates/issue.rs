@@ -9,9 +9,9 @@ use anyhow::Result;
 use jiff::Timestamp;
 
 use super::{
-    authority::Authority,
+    ca::CertificateAuthority,
     certificate::Certificate,
-    files::{KeyFolder, write_private},
+    files::{KeyDir, write_private},
     lifetime::Lifetime,
     subject::{NODE_CLIENT, Subject},
 };
@@ -28,30 +28,30 @@ pub enum CertificateChange {
 /// A certificate file, and what happened to it.
 pub type FileChange = (PathBuf, CertificateChange);
 
-/// Issues certificates of one authority.
+/// Issues certificates of one CA.
 pub struct CertificateIssuer<'a> {
-    pub authority: &'a Authority,
+    pub ca: &'a CertificateAuthority,
     pub lifetime: Lifetime,
     pub now: Timestamp,
 }
 
 impl CertificateIssuer<'_> {
     /// Issues a certificate for `subject`, unless `files` already contains a valid one.
-    fn ensure(&self, files: &KeyFolder, name: &str, subject: &Subject) -> Result<FileChange> {
+    fn ensure(&self, files: &KeyDir, name: &str, subject: &Subject) -> Result<FileChange> {
         let path = files.certificate(name);
         let reason = if path.exists() { self.reissue_reason(files, name, subject) } else { None };
         if reason.is_none() && path.exists() {
             return Ok((path, CertificateChange::Unchanged));
         }
-        files.write(name, &self.authority.issue(subject, self.lifetime, self.now)?)?;
+        files.write(name, &self.ca.issue(subject, self.lifetime, self.now)?)?;
         Ok((path, reason.map_or(CertificateChange::Issued, CertificateChange::Reissued)))
     }
 
     /// Why the existing certificate must be replaced.
-    fn reissue_reason(&self, files: &KeyFolder, name: &str, subject: &Subject) -> Option<&'static str> {
+    fn reissue_reason(&self, files: &KeyDir, name: &str, subject: &Subject) -> Option<&'static str> {
         let Ok(credentials) = files.read(name) else { return Some("it could not be read, or its key did not match") };
         let Ok(certificate) = Certificate::parse(&credentials.certificate) else { return Some("it could not be read") };
-        let Ok(own) = Certificate::parse(self.authority.certificate()) else { return Some("it could not be read") };
+        let Ok(own) = Certificate::parse(self.ca.certificate()) else { return Some("it could not be read") };
         if !certificate.is_signed_by(&own) {
             Some("another CA had issued it")
         } else if certificate.subject != *subject {
@@ -65,49 +65,49 @@ impl CertificateIssuer<'_> {
         }
     }
 
-    fn copy_authority_certificate(&self, files: &KeyFolder) -> Result<()> {
-        write_private(&files.certificate("ca"), self.authority.certificate().as_bytes())
+    fn copy_ca_certificate(&self, files: &KeyDir) -> Result<()> {
+        write_private(&files.certificate("ca"), self.ca.certificate().as_bytes())
     }
 
     /// Issues the certificates of a master that do not exist or are not valid: `api`, `peer` and `node-client`. Also copies the
-    /// authority's certificate to `folder`.
+    /// CA's certificate to `dir`.
     pub fn master(
         &self,
-        folder: &Path,
+        dir: &Path,
         name: &str,
         cluster_id: &str,
         addresses: &[IpAddr],
         dns_names: &[String],
     ) -> Result<Vec<FileChange>> {
-        let files = KeyFolder::new(folder);
+        let files = KeyDir::new(dir);
         let changes = vec![
             self.ensure(&files, "api", &Subject::api(name, addresses.to_vec(), dns_names))?,
             self.ensure(&files, "peer", &Subject::peer(name, cluster_id, addresses.to_vec()))?,
             self.ensure(&files, NODE_CLIENT, &Subject::node_client())?,
         ];
-        self.copy_authority_certificate(&files)?;
+        self.copy_ca_certificate(&files)?;
         Ok(changes)
     }
 
     /// As [`CertificateIssuer::master`], for the certificate `node` of a node.
-    pub fn node(&self, folder: &Path, name: &str, addresses: &[IpAddr]) -> Result<Vec<FileChange>> {
-        let files = KeyFolder::new(folder);
+    pub fn node(&self, dir: &Path, name: &str, addresses: &[IpAddr]) -> Result<Vec<FileChange>> {
+        let files = KeyDir::new(dir);
         let changes = vec![self.ensure(&files, "node", &Subject::node(name, addresses.to_vec()))?];
-        self.copy_authority_certificate(&files)?;
+        self.copy_ca_certificate(&files)?;
         Ok(changes)
     }
 
     /// As [`CertificateIssuer::master`], for the certificate `etcd-client` of a program that uses the keys under `prefix`.
-    pub fn etcd_client(&self, folder: &Path, name: &str, prefix: &str) -> Result<FileChange> {
-        let files = KeyFolder::new(folder);
+    pub fn etcd_client(&self, dir: &Path, name: &str, prefix: &str) -> Result<FileChange> {
+        let files = KeyDir::new(dir);
         let change = self.ensure(&files, "etcd-client", &Subject::etcd_client(name, prefix))?;
-        self.copy_authority_certificate(&files)?;
+        self.copy_ca_certificate(&files)?;
         Ok(change)
     }
 
-    /// As [`CertificateIssuer::master`], for the certificate `admin` of the administrator. `folder` is the authority's.
-    pub fn admin(&self, folder: &Path) -> Result<FileChange> {
-        self.ensure(&KeyFolder::new(folder), "admin", &Subject::admin())
+    /// As [`CertificateIssuer::master`], for the certificate `admin` of the administrator. `dir` is the CA's.
+    pub fn admin(&self, dir: &Path) -> Result<FileChange> {
+        self.ensure(&KeyDir::new(dir), "admin", &Subject::admin())
     }
 }
 
@@ -123,15 +123,15 @@ mod tests {
 
     #[test]
     fn valid_certificates_are_kept_and_others_are_replaced() {
-        let folder = tempfile::tempdir().unwrap();
-        let authority = Authority::open(folder.path(), now()).unwrap();
-        let files = KeyFolder::new(folder.path());
+        let dir = tempfile::tempdir().unwrap();
+        let ca = CertificateAuthority::open(dir.path(), now()).unwrap();
+        let files = KeyDir::new(dir.path());
         let subject = |address: &str| Subject::node("n1", vec![address.parse().unwrap()]);
-        let ensure_by = |authority: &Authority, subject: &Subject, now: Timestamp| {
-            let issuer = CertificateIssuer { authority, lifetime: Lifetime::days(30), now };
+        let ensure_by = |ca: &CertificateAuthority, subject: &Subject, now: Timestamp| {
+            let issuer = CertificateIssuer { ca, lifetime: Lifetime::days(30), now };
             issuer.ensure(&files, "node", subject).unwrap().1
         };
-        let ensure = |subject: &Subject, now: Timestamp| ensure_by(&authority, subject, now);
+        let ensure = |subject: &Subject, now: Timestamp| ensure_by(&ca, subject, now);
         assert_eq!(ensure(&subject("10.0.0.1"), now()), CertificateChange::Issued);
         let first = files.read("node").unwrap();
         assert_eq!(ensure(&subject("10.0.0.1"), now()), CertificateChange::Unchanged);
@@ -144,25 +144,24 @@ mod tests {
         fs::write(files.key("node"), &first.key).unwrap();
         assert!(is_reissued(ensure(&subject("10.0.0.2"), late)), "the key belongs to another certificate");
         let other = tempfile::tempdir().unwrap();
-        let other = Authority::open(other.path(), now()).unwrap();
-        assert!(is_reissued(ensure_by(&other, &subject("10.0.0.2"), late)), "another authority");
+        let other = CertificateAuthority::open(other.path(), now()).unwrap();
+        assert!(is_reissued(ensure_by(&other, &subject("10.0.0.2"), late)), "another CA");
         assert!(files.read("node").is_ok());
     }
 
     #[test]
     fn certificates_from_a_clock_that_was_ahead_are_replaced() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let issue = |now: Timestamp| {
-            let authority = Authority::open(folder.path(), now).unwrap();
-            CertificateIssuer { authority: &authority, lifetime: Lifetime::days(30), now }.admin(folder.path()).unwrap();
-            ["ca", "admin"]
-                .map(|name| Certificate::parse(&KeyFolder::new(folder.path()).read(name).unwrap().certificate).unwrap())
+            let ca = CertificateAuthority::open(dir.path(), now).unwrap();
+            CertificateIssuer { ca: &ca, lifetime: Lifetime::days(30), now }.admin(dir.path()).unwrap();
+            ["ca", "admin"].map(|name| Certificate::parse(&KeyDir::new(dir.path()).read(name).unwrap().certificate).unwrap())
         };
-        let [old_authority, old_admin] = issue(now() + jiff::SignedDuration::from_hours(12));
+        let [old_ca, old_admin] = issue(now() + jiff::SignedDuration::from_hours(12));
         assert!(old_admin.not_valid_yet(now()).unwrap().contains("check the clock"));
-        let [authority, admin] = issue(now());
-        assert_eq!((authority.not_valid_yet(now()), admin.not_valid_yet(now())), (None, None));
-        assert!(admin.is_signed_by(&old_authority) && old_admin.is_signed_by(&authority));
-        assert!(authority.not_after > old_authority.not_after - jiff::SignedDuration::from_hours(2));
+        let [ca, admin] = issue(now());
+        assert_eq!((ca.not_valid_yet(now()), admin.not_valid_yet(now())), (None, None));
+        assert!(admin.is_signed_by(&old_ca) && old_admin.is_signed_by(&ca));
+        assert!(ca.not_after > old_ca.not_after - jiff::SignedDuration::from_hours(2));
     }
 }

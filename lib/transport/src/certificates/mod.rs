@@ -1,8 +1,8 @@
-//! The cluster's certificates: one authority, which signs the certificates of masters, nodes and the administrator.
+//! The cluster's certificates: one CA, which signs the certificates of masters, nodes and the administrator.
 //!
 //! New keys are P-256. Only the owner of a key file can read it.
 
-mod authority;
+mod ca;
 mod certificate;
 mod files;
 mod issue;
@@ -14,10 +14,10 @@ pub mod signers;
 mod signing;
 mod subject;
 
-pub use authority::Authority;
+pub use ca::CertificateAuthority;
 pub use certificate::Certificate;
 pub use files::{
-    Credentials, KeyFolder, TlsPaths, admin_paths, certified, create_private_folder, partial, read_credentials, write_private,
+    Credentials, KeyDir, TlsPaths, admin_paths, certified, create_private_dir, partial, read_credentials, write_private,
 };
 pub use issue::{CertificateChange, CertificateIssuer, FileChange};
 pub use lifetime::Lifetime;

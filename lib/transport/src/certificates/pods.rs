@@ -1,5 +1,5 @@
-//! The CA that certifies pods to each other. It is not the cluster's CA, so that no pod's certificate means anything to a master or a
-//! node. No I/O.
+//! The CA that certifies pods to each other. It is not the cluster's CA, so that no pod's certificate means anything to a master
+//! or a node. No I/O.
 
 use anyhow::{Result, ensure};
 use jiff::{SignedDuration, Timestamp};
@@ -7,8 +7,8 @@ use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose
 use trireme_x509::PublicKey;
 
 use super::{
-    Authority, Certificate, Credentials, Lifetime,
-    authority::set_validity,
+    Certificate, CertificateAuthority, Credentials, Lifetime,
+    ca::set_validity,
     request::{COMMON_NAME, encode_subject},
     signing::CertificateSigner,
 };
@@ -53,7 +53,7 @@ impl PodIdentity<'_> {
 impl PodCa {
     pub fn generate(now: Timestamp) -> Result<Credentials> {
         let key = KeyPair::generate()?;
-        Ok(Credentials { certificate: Authority::certify(CA_NAME, &key, now, now)?, key: key.serialize_pem() })
+        Ok(Credentials { certificate: CertificateAuthority::certify(CA_NAME, &key, now, now)?, key: key.serialize_pem() })
     }
 
     /// The errors are meant for the administrator who has supplied the CA.

@@ -1,4 +1,4 @@
-//! Renews certificates before they expire. This needs the authority's key.
+//! Renews certificates before they expire. This needs the CA's key.
 
 use std::{
     path::{Path, PathBuf},
@@ -16,9 +16,9 @@ use tracing::{error, info, warn};
 use trireme_primitives::clock::Clock;
 
 use super::{
-    authority::Authority,
+    ca::CertificateAuthority,
     certificate::Certificate,
-    files::KeyFolder,
+    files::KeyDir,
     lifetime::Lifetime,
     subject::{NODE_CLIENT, Subject},
 };
@@ -58,9 +58,9 @@ impl Renewed {
     }
 }
 
-/// Renews certificates of one authority.
+/// Renews certificates of one CA.
 pub struct Renewal<'a> {
-    pub authority: &'a Authority,
+    pub ca: &'a CertificateAuthority,
     pub which: Which,
     /// By default, each certificate keeps its lifetime.
     pub lifetime: Option<Lifetime>,
@@ -68,10 +68,10 @@ pub struct Renewal<'a> {
 }
 
 impl Renewal<'_> {
-    /// Renews the certificates `names` in `folder`, with the same names and addresses. After a failure, continues with the next
+    /// Renews the certificates `names` in `dir`, with the same names and addresses. After a failure, continues with the next
     /// certificate.
-    pub fn folder(&self, folder: &Path, names: &[String], renewed: &mut Renewed) {
-        let files = KeyFolder::new(folder);
+    pub fn dir(&self, dir: &Path, names: &[String], renewed: &mut Renewed) {
+        let files = KeyDir::new(dir);
         for name in names {
             if let Err(error) = self.certificate(&files, name, renewed) {
                 renewed.failures.push(format!("failed to renew {}: {error:#}", files.certificate(name).display()));
@@ -79,22 +79,22 @@ impl Renewal<'_> {
         }
     }
 
-    fn certificate(&self, files: &KeyFolder, name: &str, renewed: &mut Renewed) -> Result<()> {
-        let own = Certificate::parse(self.authority.certificate())?;
+    fn certificate(&self, files: &KeyDir, name: &str, renewed: &mut Renewed) -> Result<()> {
+        let own = Certificate::parse(self.ca.certificate())?;
         let path = files.certificate(name);
         let text = trireme_text::read_file(&path).context("it cannot be read")?;
         let certificate = Certificate::parse(&text)?;
         ensure!(certificate.is_signed_by(&own), "another CA issued it");
         // This certificate must not have the group `system:masters`, which release 0.1.0 gives it.
         let subject = if name == NODE_CLIENT { Subject::node_client() } else { certificate.subject.clone() };
-        // A certificate that expires with its authority cannot be extended.
+        // A certificate that expires with its CA cannot be extended.
         let is_due = certificate.is_due(self.now) && certificate.not_after < own.not_after || subject != certificate.subject;
         if self.which == Which::Due && !is_due {
             renewed.add_due(certificate.lifetime().until_due(certificate.left_seconds(self.now)).max(1));
             return Ok(());
         }
         let lifetime = self.lifetime.unwrap_or_else(|| certificate.lifetime());
-        files.write(name, &self.authority.issue(&subject, lifetime, self.now)?)?;
+        files.write(name, &self.ca.issue(&subject, lifetime, self.now)?)?;
         renewed.files.push(path);
         renewed.add_due(lifetime.as_duration().as_secs() * 2 / 3);
         Ok(())
@@ -104,25 +104,25 @@ impl Renewal<'_> {
 /// How often a renewal has failed in this process.
 pub static FAILURES: AtomicI64 = AtomicI64::new(0);
 
-/// Renews the certificates in `folder` when they are due, until `shutdown`. The authority is in `authority_dir`.
-pub async fn renew_when_due(authority_dir: PathBuf, folder: PathBuf, clock: Arc<dyn Clock>, shutdown: CancellationToken) {
+/// Renews the certificates in `dir` when they are due, until `shutdown`. The CA is in `authority_dir`.
+pub async fn renew_when_due(authority_dir: PathBuf, dir: PathBuf, clock: Arc<dyn Clock>, shutdown: CancellationToken) {
     loop {
         let from = authority_dir.clone();
-        let folder = folder.clone();
+        let dir = dir.clone();
         let now = clock.now();
-        let pause = renew_and_log(move || renew_due(&from, &folder, now)).await;
+        let pause = renew_and_log(move || renew_due(&from, &dir, now)).await;
         if shutdown.run_until_cancelled(tokio::time::sleep(pause)).await.is_none() {
             return;
         }
     }
 }
 
-fn renew_due(authority_dir: &Path, folder: &Path, now: Timestamp) -> Result<Renewed> {
-    let _lock = KeyFolder::new(authority_dir).lock()?;
-    let authority = Authority::load(authority_dir)?;
+fn renew_due(authority_dir: &Path, dir: &Path, now: Timestamp) -> Result<Renewed> {
+    let _lock = KeyDir::new(authority_dir).lock()?;
+    let ca = CertificateAuthority::load(authority_dir)?;
     let mut renewed = Renewed::default();
-    let renewal = Renewal { authority: &authority, which: Which::Due, lifetime: None, now };
-    renewal.folder(folder, &KeyFolder::new(folder).names()?, &mut renewed);
+    let renewal = Renewal { ca: &ca, which: Which::Due, lifetime: None, now };
+    renewal.dir(dir, &KeyDir::new(dir).names()?, &mut renewed);
     Ok(renewed)
 }
 
@@ -150,18 +150,18 @@ mod tests {
 
     #[test]
     fn due_certificates_are_renewed_with_the_same_names_and_lifetime() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let at = |text: &str| -> Timestamp { text.parse().unwrap() };
         let now = at("2026-01-01T00:00:00Z");
-        let authority = Authority::open(folder.path(), now).unwrap();
-        let files = KeyFolder::new(folder.path());
+        let ca = CertificateAuthority::open(dir.path(), now).unwrap();
+        let files = KeyDir::new(dir.path());
         let subject = Subject::node("n1", vec!["10.0.0.1".parse().unwrap()]);
-        files.write("short", &authority.issue(&subject, Lifetime::days(3), now).unwrap()).unwrap();
-        files.write("long", &authority.issue(&subject, Lifetime::days(300), now).unwrap()).unwrap();
+        files.write("short", &ca.issue(&subject, Lifetime::days(3), now).unwrap()).unwrap();
+        files.write("long", &ca.issue(&subject, Lifetime::days(300), now).unwrap()).unwrap();
         let names = files.names().unwrap();
         let renew = |which, lifetime, now| {
             let mut renewed = Renewed::default();
-            Renewal { authority: &authority, which, lifetime, now }.folder(folder.path(), &names, &mut renewed);
+            Renewal { ca: &ca, which, lifetime, now }.dir(dir.path(), &names, &mut renewed);
             assert_eq!(renewed.failures, Vec::<String>::new());
             renewed
         };
@@ -186,35 +186,35 @@ mod tests {
     }
 
     #[test]
-    fn renewing_an_old_node_client_certificate_removes_its_rights_at_the_api() {
-        let folder = tempfile::tempdir().unwrap();
+    fn renewing_an_old_node_client_certificate_removes_its_permissions_at_the_api() {
+        let dir = tempfile::tempdir().unwrap();
         let now: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
-        let authority = Authority::open(folder.path(), now).unwrap();
-        let files = KeyFolder::new(folder.path());
-        files.write(NODE_CLIENT, &authority.issue(&Subject::admin(), Lifetime::days(30), now).unwrap()).unwrap();
+        let ca = CertificateAuthority::open(dir.path(), now).unwrap();
+        let files = KeyDir::new(dir.path());
+        files.write(NODE_CLIENT, &ca.issue(&Subject::admin(), Lifetime::days(30), now).unwrap()).unwrap();
         let mut renewed = Renewed::default();
-        let renewal = Renewal { authority: &authority, which: Which::Due, lifetime: None, now };
-        renewal.folder(folder.path(), &[NODE_CLIENT.to_owned()], &mut renewed);
+        let renewal = Renewal { ca: &ca, which: Which::Due, lifetime: None, now };
+        renewal.dir(dir.path(), &[NODE_CLIENT.to_owned()], &mut renewed);
         let certificate = Certificate::parse(&files.read(NODE_CLIENT).unwrap().certificate).unwrap();
         assert_eq!(certificate.subject, Subject::node_client());
         assert!(!certificate.subject.organizations.contains(&"system:masters".to_owned()));
-        renewal.folder(folder.path(), &[NODE_CLIENT.to_owned()], &mut renewed);
+        renewal.dir(dir.path(), &[NODE_CLIENT.to_owned()], &mut renewed);
         assert_eq!(renewed.files.len(), 1, "the second renewal changes nothing");
     }
 
     #[test]
-    fn certificates_of_another_authority_are_not_renewed() {
-        let folder = tempfile::tempdir().unwrap();
+    fn certificates_of_another_ca_are_not_renewed() {
+        let dir = tempfile::tempdir().unwrap();
         let other = tempfile::tempdir().unwrap();
         let now: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
-        let authority = Authority::open(folder.path(), now).unwrap();
-        let foreign = Authority::open(other.path(), now).unwrap();
-        let files = KeyFolder::new(folder.path());
+        let ca = CertificateAuthority::open(dir.path(), now).unwrap();
+        let foreign = CertificateAuthority::open(other.path(), now).unwrap();
+        let files = KeyDir::new(dir.path());
         files.write("api", &foreign.issue(&Subject::admin(), Lifetime::days(1), now).unwrap()).unwrap();
         let before = files.read("api").unwrap();
         let mut renewed = Renewed::default();
-        let renewal = Renewal { authority: &authority, which: Which::All, lifetime: None, now };
-        renewal.folder(folder.path(), &["api".to_owned()], &mut renewed);
+        let renewal = Renewal { ca: &ca, which: Which::All, lifetime: None, now };
+        renewal.dir(dir.path(), &["api".to_owned()], &mut renewed);
         assert!(renewed.failures[0].ends_with("api.crt: another CA issued it"), "{:?}", renewed.failures);
         assert_eq!(files.read("api").unwrap().certificate, before.certificate);
     }

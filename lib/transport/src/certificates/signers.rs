@@ -84,7 +84,7 @@ fn canonical(dns_name: &str) -> String {
     dns_name.trim_end_matches('.').to_ascii_lowercase()
 }
 
-/// Kubernetes has several authorities. Here one also certifies the masters to each other, and to the etcd API.
+/// Kubernetes has several CAs. Here one also certifies the masters to each other, and to the etcd API.
 fn check_reserved(request: &VerifiedRequest) -> Result<(), String> {
     let mut subjects = request.organizations().chain([request.common_name()]);
     if let Some(name) = subjects.find(|name| RESERVED_SUBJECTS.contains(name) || name.starts_with("trireme:")) {

@@ -26,13 +26,13 @@ pub struct Subject {
 }
 
 impl Subject {
-    /// The administrator, who has all rights as a member of `system:masters`.
+    /// The administrator, who has all permissions as a member of `system:masters`.
     pub fn admin() -> Self {
         Self::client("kubernetes-admin", MASTERS)
     }
 
-    /// An API server as the client of node agents. It has no rights elsewhere, because a node chooses the address of its agent,
-    /// and could choose that of another server.
+    /// An API server as the client of node agents. It has no permissions elsewhere, because a node chooses the address of its
+    /// agent, and could choose that of another server.
     pub fn node_client() -> Self {
         Self::client("kube-apiserver-kubelet-client", NODE_CLIENTS)
     }

@@ -28,7 +28,7 @@ pub(super) enum Frame {
 
 pub(super) type FrameQueue = mpsc::Sender<Frame>;
 
-/// When the client last made room for output. `None` while output waits for that: then an answer to a ping may be stuck behind
+/// When the client last made room for output. `None` while output waits for that: then a response to a ping may be stuck behind
 /// what the client has not read yet, and only the connection below knows whether it is alive ([`crate::tcp`]).
 type LastProgress = Arc<Mutex<Option<Instant>>>;
 
@@ -101,7 +101,8 @@ impl<Stream: AsyncRead> Input<Stream> {
         Ok(self.buffer.split_to(length))
     }
 
-    /// Only the time that is spent here counts as silence: while a process does not read its input, nothing of the client is read.
+    /// Only the time that is spent here counts as silence: while a process does not read its input, nothing of the client is
+    /// read.
     async fn fill(&mut self) -> io::Result<usize> {
         self.buffer.reserve(READ_BYTES);
         let mut deadline = Instant::now() + SILENCE_LIMIT;

@@ -1,8 +1,9 @@
 //! TCP connections that notice when the other end has vanished: its machine lost power, or a firewall forgot the connection.
 //!
-//! While a connection is idle, the kernel's keep-alive finds out. While data is on its way, the kernel would repeat it for a quarter
-//! of an hour. `TCP_USER_TIMEOUT` shortens that, but it also ends connections whose other end answers and only does not read for a
-//! while: a log in a pager, or the input of a database that is busy. So a task looks at the answers of the other end instead.
+//! While a connection is idle, the kernel's keep-alive finds out. While data is on its way, the kernel would repeat it for a
+//! quarter of an hour. `TCP_USER_TIMEOUT` shortens that, but it also ends connections whose other end answers and only does not
+//! read for a while: a log in a pager, or the input of a database that is busy. So a task looks at the responses of the other end
+//! instead.
 
 use std::{
     io::{self, IoSlice},
@@ -121,12 +122,12 @@ getsockopt_impl!(
 );
 
 impl TcpInformation {
-    /// Whether the other end owes an answer and has sent none for a while. One that does not read still answers the kernel's
+    /// Whether the other end owes a response and has sent none for a while. One that does not read still answers the kernel's
     /// questions whether it has room for more data, but these may be two minutes apart.
     fn is_silent(self) -> bool {
         let [_, _, repetitions, unanswered_probes, ..] = self.bytes;
-        let [.., last_answer_ms] = self.numbers;
-        (repetitions > 0 || unanswered_probes > 0) && Duration::from_millis(last_answer_ms.into()) >= SILENCE_LIMIT
+        let [.., last_response_ms] = self.numbers;
+        (repetitions > 0 || unanswered_probes > 0) && Duration::from_millis(last_response_ms.into()) >= SILENCE_LIMIT
     }
 }
 
@@ -200,17 +201,17 @@ mod tests {
         let send = async {
             client.write_all(&request).await.unwrap();
             client.shutdown().await.unwrap();
-            let mut answer = String::new();
-            client.read_to_string(&mut answer).await.unwrap();
-            answer
+            let mut response = String::new();
+            client.read_to_string(&mut response).await.unwrap();
+            response
         };
-        let answer = async {
+        let response = async {
             let mut received = Vec::new();
             server.read_to_end(&mut received).await.unwrap();
             server.write_all(received.len().to_string().as_bytes()).await.unwrap();
             drop(server);
         };
-        assert_eq!(tokio::join!(send, answer).0, "10000000");
+        assert_eq!(tokio::join!(send, response).0, "10000000");
     }
 
     #[tokio::test]
@@ -226,11 +227,11 @@ mod tests {
     }
 
     #[test]
-    fn only_a_peer_that_owes_an_answer_is_silent() {
-        let is_silent = |repetitions, unanswered_probes, last_answer_s: u32| {
+    fn only_a_peer_that_owes_an_response_is_silent() {
+        let is_silent = |repetitions, unanswered_probes, last_response_s: u32| {
             let mut information = TcpInformation { bytes: [0; 8], numbers: [0; 13] };
             information.bytes[2..4].copy_from_slice(&[repetitions, unanswered_probes]);
-            information.numbers[12] = last_answer_s * 1000;
+            information.numbers[12] = last_response_s * 1000;
             information.is_silent()
         };
         assert!(is_silent(3, 0, 31) && is_silent(0, 1, 31));

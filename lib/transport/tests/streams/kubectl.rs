@@ -36,9 +36,10 @@ fn text(output: &Output) -> (String, String) {
     (String::from_utf8_lossy(&output.stdout).into_owned(), String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
-/// Some releases of kubectl, such as 1.32, start to read a WebSocket before they have opened their streams. On a busy machine they
-/// can discard a quick answer, and say so. No server can prevent it: the protocol has no message for "my streams are open".
-fn discarded_an_early_answer(output: &Output) -> bool {
+/// Some releases of kubectl, such as 1.32, start to read a WebSocket before they have opened their streams. On a busy machine
+/// they can discard a quick response, and say so. No server can prevent it: the protocol has no message for "my streams are
+/// open".
+fn discarded_an_early_response(output: &Output) -> bool {
     text(output).1.contains("Unknown stream id")
 }
 
@@ -55,7 +56,7 @@ async fn exec() {
                 tokio::join!(process.wait_with_output(), write).0.unwrap()
             };
             let output = once().await;
-            if discarded_an_early_answer(&output) { once().await } else { output }
+            if discarded_an_early_response(&output) { once().await } else { output }
         };
         let output = run(&["exec", "web", "--", "sh", "-c", "echo out; echo err >&2; exit 3"], Vec::new()).await;
         let (stdout, stderr) = text(&output);
@@ -93,9 +94,9 @@ async fn port_forward() {
             let mut stream = TcpStream::connect(&echo).await.unwrap();
             stream.write_all(&vec![b'a'; length]).await.unwrap();
             stream.shutdown().await.unwrap();
-            let mut answer = Vec::new();
-            stream.read_to_end(&mut answer).await.unwrap();
-            assert!(answer.len() == length && answer.iter().all(|byte| *byte == b'A'), "{}: {}", client.name, answer.len());
+            let mut response = Vec::new();
+            stream.read_to_end(&mut response).await.unwrap();
+            assert!(response.len() == length && response.iter().all(|byte| *byte == b'A'), "{}: {}", client.name, response.len());
         };
         tokio::join!(request(1_000_000), request(10), request(100_000));
         for _ in 0..20 {

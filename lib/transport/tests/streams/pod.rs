@@ -34,14 +34,14 @@ pub async fn start() -> String {
 
 /// Serves one connection. Sends the result of each session, after it has ended.
 pub async fn serve(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, ended: mpsc::Sender<io::Result<()>>) {
-    let answer = service_fn(move |request| {
-        let answer = answer(request, ended.clone());
-        async { Ok::<_, Infallible>(answer.unwrap_or_else(|refusal| *refusal)) }
+    let response = service_fn(move |request| {
+        let response = respond(request, ended.clone());
+        async { Ok::<_, Infallible>(response.unwrap_or_else(|refusal| *refusal)) }
     });
-    let _ = http1::Builder::new().serve_connection(TokioIo::new(stream), answer).with_upgrades().await;
+    let _ = http1::Builder::new().serve_connection(TokioIo::new(stream), response).with_upgrades().await;
 }
 
-fn answer(mut request: Request<Incoming>, ended: mpsc::Sender<io::Result<()>>) -> Result<Response<String>, Refusal> {
+fn respond(mut request: Request<Incoming>, ended: mpsc::Sender<io::Result<()>>) -> Result<Response<String>, Refusal> {
     let query = request.uri().query().unwrap_or_default().to_owned();
     let values = |name: &str| -> Vec<String> {
         let pairs = query.split('&').filter_map(|pair| pair.split_once('='));

@@ -22,7 +22,7 @@ const SETS: u64 = 200;
 const NAMESPACES: [&str; 2] = ["x", "y"];
 const PORTS: [u16; 2] = [80, 90];
 const OUTSIDE: &str = "172.30.8.9";
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn one_of(random: &mut StdRng, options: Value) -> Value {
     options.as_array().unwrap().choose(random).unwrap().clone()
@@ -197,7 +197,11 @@ fn real_packets_and_a_plain_model_agree_on_every_pair() {
             let arrived = world.arriving(&packets);
             agreements = if arrived == expected { agreements + 1 } else { 0 };
             let (too_many, missing) = (&arrived - &expected, &expected - &arrived);
-            assert!(began.elapsed() < PATIENCE, "seed {seed}: {too_many:?} arrive, {missing:?} do not, with {}", json!(objects));
+            assert!(
+                began.elapsed() < WAIT_TIMEOUT,
+                "seed {seed}: {too_many:?} arrive, {missing:?} do not, with {}",
+                json!(objects)
+            );
         }
         sent += packets.len();
         dropped += packets.len() - expected.len();

@@ -101,7 +101,7 @@ fn a_pod_without_egress_reaches_no_port_of_its_node() {
     let index = output(&closed.network, "cat /sys/class/net/eth0/ifindex");
     assert_eq!(ask(&closed.network, &format!("[fe80::1%{}]:1", index.trim())), Reply::Nothing);
     assert_eq!(ask(&other.network, &address).server(), Some(node.address));
-    assert!(reaches(&node.machine, &closed) && reaches(&other.network, &closed), "its answers are dropped");
+    assert!(reaches(&node.machine, &closed) && reaches(&other.network, &closed), "its responses are dropped");
 }
 
 #[test]

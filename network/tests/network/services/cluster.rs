@@ -25,10 +25,10 @@ use trireme_primitives::clock::SystemClock;
 use crate::support::{Node, Pod, switch};
 
 pub const PORT: u16 = 8080;
-/// How long to wait for an answer that may not come. A client sends its first packet again after a second.
+/// How long to wait for a response that may not come. A client sends its first packet again after a second.
 const ABSENCE: Duration = Duration::from_millis(900);
 /// How long a change may take.
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub struct Cluster {
     pub api: FakeApi,
@@ -176,8 +176,8 @@ impl Reply {
     }
 }
 
-/// Serves TCP and UDP in the namespace until the test ends: tells clients the server's address and theirs. TCP connections then get
-/// back what they send.
+/// Serves TCP and UDP in the namespace until the test ends: tells clients the server's address and theirs. TCP connections then
+/// get back what they send.
 pub fn serve(namespace: &Namespace, address: IpAddr, port: u16) {
     let (listener, socket) =
         namespace.run(async move || (TcpListener::bind((address, port)).unwrap(), UdpSocket::bind((address, port)).unwrap()));
@@ -211,7 +211,7 @@ pub fn open(from: &Namespace, address: &str) -> (Reply, Option<TcpStream>) {
             Err(error) if error.kind() == ErrorKind::ConnectionRefused => return (Reply::Refused, None),
             Err(_) => return (Reply::Nothing, None),
         };
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
         let mut line = Vec::new();
         while !line.ends_with(b"\n") {
             let mut byte = [0];
@@ -254,7 +254,7 @@ pub fn eventually<T: Clone + Debug>(what: &str, expected: impl Fn(T) -> bool, as
         if expected(reply.clone()) {
             return;
         }
-        assert!(began.elapsed() < PATIENCE, "{what}: {reply:?}");
+        assert!(began.elapsed() < WAIT_TIMEOUT, "{what}: {reply:?}");
         thread::sleep(Duration::from_millis(20));
     }
 }

@@ -316,9 +316,13 @@ fn a_node_has_the_ports_and_the_timeouts_of_kube_proxy() {
         })
     };
     let health = || get(&second.machine, format!("{}:10256", first.address), "/healthz");
-    eventually("the node is healthy", |answer: Option<String>| answer.is_some_and(|answer| answer.contains(" 200 OK")), health);
+    eventually(
+        "the node is healthy",
+        |response: Option<String>| response.is_some_and(|response| response.contains(" 200 OK")),
+        health,
+    );
     let get_locally = |path| get(&first.machine, "127.0.0.1:10249".to_owned(), path).unwrap_or_default();
-    eventually("the node names its mode", |answer: String| answer.ends_with("\r\nnftables"), || get_locally("/proxyMode"));
+    eventually("the node names its mode", |response: String| response.ends_with("\r\nnftables"), || get_locally("/proxyMode"));
     assert!(get_locally("/healthz").ends_with("\r\nok"));
     assert!(get_locally("/metrics").contains("kubeproxy_proxy_healthz_total{code=\"200\"} 1\n"));
     assert_eq!(get(&second.machine, format!("{}:10249", first.address), "/metrics"), None);

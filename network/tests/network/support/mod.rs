@@ -145,13 +145,13 @@ pub fn connect(from: &Namespace, server: SocketAddr) -> Option<(TcpStream, IpAdd
 
 /// The address that the server in another namespace sees.
 pub fn seen_as(from: &Namespace, server: IpAddr) -> IpAddr {
-    connect(from, SocketAddr::new(server, PORT)).unwrap_or_else(|| panic!("no answer from {server}")).1
+    connect(from, SocketAddr::new(server, PORT)).unwrap_or_else(|| panic!("no response from {server}")).1
 }
 
 /// Whether a connection still carries data.
 pub fn is_alive(stream: &mut TcpStream) -> bool {
-    let mut answer = [0; 4];
-    stream.write_all(b"ping").is_ok() && stream.read_exact(&mut answer).is_ok() && answer == *b"ping"
+    let mut response = [0; 4];
+    stream.write_all(b"ping").is_ok() && stream.read_exact(&mut response).is_ok() && response == *b"ping"
 }
 
 /// Whether a datagram with this source address and size arrives.

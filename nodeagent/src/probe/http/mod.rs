@@ -1,5 +1,5 @@
-//! The HTTP client of probes and hooks (`pkg/probe/http`). `request` writes what Go's client would send, and `response` reads what
-//! it would accept. They do not use hyper, which refuses some paths and answers that work with the kubelet.
+//! The HTTP client of probes and hooks (`pkg/probe/http`). `request` writes what Go's client would send, and `response` reads
+//! what it would accept. They do not use hyper, which refuses some paths and answers that work with the kubelet.
 
 mod request;
 mod response;
@@ -19,7 +19,7 @@ use crate::{go_text, probe::tcp};
 /// Counts the first request too.
 const MAX_REQUESTS: usize = 10;
 
-/// Why a request got no answer.
+/// Why a request got no response.
 #[derive(Debug, thiserror::Error)]
 #[error("Get {}: {cause}", go_text::quote(.url))]
 pub struct HttpError {
@@ -45,10 +45,10 @@ impl HttpError {
     }
 }
 
-/// Sends a request, and follows redirects as long as they stay on its host. Returns the last answer before its body is read.
+/// Sends a request, and follows redirects as long as they stay on its host. Returns the last response before its body is read.
 ///
 /// # Errors
-/// If a request gets no answer, or the redirects do not end.
+/// If a request gets no response, or the redirects do not end.
 pub async fn get(first: &Request) -> Result<Response, HttpError> {
     let mut request = first.clone();
     let mut sent = 0;

@@ -1,4 +1,4 @@
-//! Reads an HTTP/1 answer as leniently as Go's client.
+//! Reads an HTTP/1 response as leniently as Go's client.
 
 use std::io;
 
@@ -9,13 +9,13 @@ use crate::{
     probe::MAX_OUTPUT_BYTES,
 };
 
-/// For the headers of an answer and of the interim answers before it.
+/// For the headers of a response and of the interim responses before it.
 const MAX_HEAD_BYTES: usize = 1 << 20;
 const MAX_CHUNK_LINE_BYTES: usize = 4096;
 
 type Stream = BufReader<Box<dyn AsyncRead + Unpin + Send>>;
 
-/// An answer whose body has not been read yet.
+/// A response whose body has not been read yet.
 pub struct Response {
     pub status: u16,
     location: Option<String>,
@@ -124,7 +124,8 @@ impl Response {
     }
 }
 
-/// Reads up to the empty line after the headers. Stops after a first line that is not HTTP, as its server may wait for more input.
+/// Reads up to the empty line after the headers. Stops after a first line that is not HTTP, as its server may wait for more
+/// input.
 async fn read_head(stream: &mut Stream, left_bytes: &mut usize) -> Result<Vec<u8>, String> {
     let mut head = Vec::new();
     loop {

@@ -1,4 +1,4 @@
-//! `emptyDir`: a folder on the disk, in memory or in huge pages that ends with its pod (`pkg/volume/emptydir`).
+//! `emptyDir`: a directory on the disk, in memory or in huge pages that ends with its pod (`pkg/volume/emptydir`).
 
 use std::{collections::BTreeSet, io};
 
@@ -34,7 +34,7 @@ impl VolumePlugin for EmptyDir {
         let path = &record.location.path;
         let storage = storage(wanted.medium.as_deref().unwrap_or_default(), context.downward.pod).map_err(io::Error::other)?;
         let access = Access::new(0o777, context.fs_group());
-        access.create_folder(path)?;
+        access.create_dir(path)?;
         match storage {
             Storage::Memory if context.is_real() => {
                 let limit = wanted.size_limit.as_ref().and_then(|limit| to_units(&limit.0));

@@ -9,8 +9,8 @@ use std::{
 use k8s_openapi::api::core::v1::HostPathVolumeSource;
 
 use crate::{
-    drivers::folder,
-    log::folders::LogFolders,
+    drivers::dir,
+    log::dirs::LogDirs,
     volume::{
         plugin::{Source, VolumeContext, VolumePlugin},
         record::{Location, VolumeRecord},
@@ -32,7 +32,7 @@ impl VolumePlugin for HostPath {
         let path = Path::new(&host_path(source)?.path);
         let path = match source.claim {
             Some(_) => path.to_owned(),
-            None => LogFolders::new(context.data_dir, context.machine).host_path(&folder::host_path(context.data_dir, path)),
+            None => LogDirs::new(context.data_dir, context.machine).host_path(&dir::host_path(context.data_dir, path)),
         };
         Some(Location { path, read_only: source.is_read_only_claim(), medium: None })
     }
@@ -62,7 +62,7 @@ fn prepare(path: &Path, kind: &str) -> Result<(), String> {
         if fits { Ok(()) } else { Err(format!("hostPath type check failed: {} is not a {what}", path.display())) }
     };
     match kind {
-        // Without a type nothing is checked, but a missing folder is created, as in the container runtimes.
+        // Without a type nothing is checked, but a missing directory is created, as in the container runtimes.
         "" if found.is_some() => Ok(()),
         "" | "DirectoryOrCreate" => {
             if found.is_none() {
@@ -93,8 +93,8 @@ mod tests {
 
     #[test]
     fn paths_are_created_or_checked_by_type() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = |name: &str| folder.path().join(name);
+        let dir = tempfile::tempdir().unwrap();
+        let path = |name: &str| dir.path().join(name);
         prepare(&path("new/folder"), "DirectoryOrCreate").unwrap();
         prepare(&path("new/file"), "FileOrCreate").unwrap();
         prepare(&path("new/folder"), "Directory").unwrap();

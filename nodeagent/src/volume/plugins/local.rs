@@ -1,4 +1,4 @@
-//! `local` PersistentVolumes with a file system: a folder or a disk of the node, or a file of the built-in provisioner.
+//! `local` PersistentVolumes with a file system: a directory or a disk of the node, or a file of the built-in provisioner.
 
 use std::{
     fs, io,
@@ -125,7 +125,7 @@ fn attach(data_dir: &Path, local: &LocalVolumeSource, target: &Path, options: &M
     let path = Path::new("/").join(&local.path);
     let kind = fs::metadata(&path)?.file_type();
     if kind.is_dir() {
-        return mount::folder(&path, target, options);
+        return mount::dir(&path, target, options);
     }
     if kind.is_file() && path.parent() == Some(&provisioner::directory(data_dir)) {
         return VolumeFile(&path).mount(target, options);

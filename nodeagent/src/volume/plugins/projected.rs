@@ -39,17 +39,17 @@ impl VolumePlugin for Projected {
         let mut files = files.ok_or(io::ErrorKind::InvalidInput)?.map_err(io::Error::other)?;
         let fs_group = context.fs_group();
         let access = Access::new(0o777, fs_group);
-        access.create_folder(path)?;
+        access.create_dir(path)?;
         if *medium == Some(Medium::Memory) && context.is_real() {
             tmpfs::ensure(path, access, Some(context.memory_volume_bytes(None)))?;
         }
-        nested::create_folders(context.downward.pod, &source.volume.name, path, &files)?;
+        nested::create_dirs(context.downward.pod, &source.volume.name, path, &files)?;
         for file in files.values_mut() {
             // With the final mode, a file that has not changed is not written again.
             file.mode |= if fs_group.is_some() { 0o440 } else { 0 };
             file.owner = file.owner.filter(|_| context.is_real());
         }
-        let set_group = |folder: &Path| fs_group.map_or(Ok(()), |group| group.allow_reading(folder));
+        let set_group = |dir: &Path| fs_group.map_or(Ok(()), |group| group.allow_reading(dir));
         atomic::write(path, &files, context.now, set_group).map(drop)
     }
 

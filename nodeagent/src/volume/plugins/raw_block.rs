@@ -3,7 +3,7 @@
 use std::{fs, io, os::unix::fs::FileTypeExt, path::Path};
 
 use crate::{
-    drivers::folder::PLUGINS,
+    drivers::dir::PLUGINS,
     volume::{
         VOLUME_DEVICES,
         device_map::DeviceMap,

@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::{FCVolumeSource, Pod};
 use trireme_placement::volumes::attachment::exclusive_name;
 
 use super::{
-    plugin::{Ownership, Place, PodVolume, RemotePlugin, digest, directory_name, wrong_plugin},
+    plugin::{Ownership, PodVolume, RemotePlugin, VolumeLocation, digest, directory_name, wrong_plugin},
     scsi::{self, SYSFS, attribute},
 };
 use crate::{
@@ -39,9 +39,9 @@ impl RemotePlugin for FibreChannel {
         "fc"
     }
 
-    fn locate(&self, volume: &PodVolume) -> Option<Place> {
+    fn locate(&self, volume: &PodVolume) -> Option<VolumeLocation> {
         volume.spec().fc.as_ref()?;
-        Some(Place { unique_name: exclusive_name(volume.spec())?, path: scsi::path(volume, "fc", &staging(volume)) })
+        Some(VolumeLocation { unique_name: exclusive_name(volume.spec())?, path: scsi::path(volume, "fc", &staging(volume)) })
     }
 
     fn global_map_directory(&self, volume: &PodVolume) -> Option<PathBuf> {
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_folders_of_a_disk_have_the_names_of_the_kubelet() {
+    fn the_directories_of_a_disk_have_the_names_of_the_kubelet() {
         let name = |source| disk_name(&serde_json::from_value(source).unwrap());
         assert_eq!(name(json!({ "targetWWNs": ["500a", "500b"], "lun": 2 })), "500a-500b-lun-2");
         assert_eq!(name(json!({ "wwids": ["3600a", "3600b"] })), "3600a-3600b");

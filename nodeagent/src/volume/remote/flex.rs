@@ -1,5 +1,5 @@
-//! `flexVolume`: a program on the node mounts the volume. It gets a command and JSON as arguments, and prints JSON. The commands are
-//! those of `pkg/volume/flexvolume`. The node also gives those for attaching, which Kubernetes leaves to its controller.
+//! `flexVolume`: a program on the node mounts the volume. It gets a command and JSON as arguments, and prints JSON. The commands
+//! are those of `pkg/volume/flexvolume`. The node also gives those for attaching, which Kubernetes leaves to its controller.
 
 use std::{
     collections::BTreeMap,
@@ -16,7 +16,7 @@ use serde_json::json;
 use trireme_containers::mounts::is_mount_point;
 
 use super::{
-    plugin::{Ownership, Place, PodVolume, RemotePlugin, digest, directory_name, unmount, wrong_plugin},
+    plugin::{Ownership, PodVolume, RemotePlugin, VolumeLocation, digest, directory_name, unmount, wrong_plugin},
     program::Program,
 };
 use crate::{
@@ -29,8 +29,8 @@ use crate::{
 };
 
 pub struct Flex {
-    /// Has a folder `vendor~name` for each driver, with the program `name` in it.
-    pub folder: PathBuf,
+    /// Has a directory `vendor~name` for each driver, with the program `name` in it.
+    pub dir: PathBuf,
 }
 
 #[derive(Default, Deserialize)]
@@ -84,14 +84,14 @@ impl RemotePlugin for Flex {
         "flexvolume"
     }
 
-    fn locate(&self, volume: &PodVolume) -> Option<Place> {
+    fn locate(&self, volume: &PodVolume) -> Option<VolumeLocation> {
         let driver = directory_name(&source(volume).ok()?.driver.replace('/', "~"));
         let path = if volume.format == Format::first() {
             volume.directory(self.name())
         } else {
             pod_directory(&volume.host.data_dir, &volume.uid).join(VOLUMES).join(driver).join(volume.volume_name())
         };
-        Some(Place { unique_name: unique_name(volume), path })
+        Some(VolumeLocation { unique_name: unique_name(volume), path })
     }
 
     async fn stage(&self, volume: &PodVolume, _: &Pod) -> Result<(), DriverError> {
@@ -174,12 +174,12 @@ impl Flex {
     /// `None` if the driver does not know the command.
     async fn call(&self, volume: &PodVolume, arguments: &[&str]) -> Result<Option<Reply>, DriverError> {
         let driver = &source(volume)?.driver;
-        let path = program_path(&self.folder, driver)?;
+        let path = program_path(&self.dir, driver)?;
         let finished = Program { path: path.as_os_str(), remedy: "install the driver on the node" }.run(arguments).await?;
         let failed =
             |cause: &str| DriverError::Uncertain(format!("{} of driver {driver} failed: {}", arguments[0], shortened(cause)));
         // Some drivers print their errors to the other stream.
-        let reply = serde_json::from_str::<Reply>(&finished.output).or_else(|_| serde_json::from_str(&finished.complaints));
+        let reply = serde_json::from_str::<Reply>(&finished.output).or_else(|_| serde_json::from_str(&finished.problems));
         match reply {
             Ok(reply) if reply.status == "Not supported" => Ok(None),
             Ok(reply) if reply.status == "Success" && finished.status.success() => Ok(Some(reply)),
@@ -190,12 +190,12 @@ impl Flex {
     }
 }
 
-fn program_path(folder: &Path, driver: &str) -> Result<PathBuf, DriverError> {
+fn program_path(dir: &Path, driver: &str) -> Result<PathBuf, DriverError> {
     let name = driver.rsplit('/').next().unwrap_or_default();
     if driver.split('/').any(|part| ["", ".", ".."].contains(&part)) {
         return Err(DriverError::Refused(format!("{driver:?} is not the name of a driver, such as vendor/name")));
     }
-    Ok(folder.join(driver.replace('/', "~")).join(name))
+    Ok(dir.join(driver.replace('/', "~")).join(name))
 }
 
 fn options(volume: &PodVolume) -> Result<BTreeMap<String, String>, DriverError> {
@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_volume_can_name_only_a_program_in_the_folder_of_drivers() {
+    fn a_volume_can_name_only_a_program_in_the_directory_of_drivers() {
         let path = |driver| program_path(Path::new("/drivers"), driver).ok();
         assert_eq!(path("example/lvm"), Some("/drivers/example~lvm/lvm".into()));
         assert_eq!(path("lvm"), Some("/drivers/lvm/lvm".into()));

@@ -13,7 +13,7 @@ use k8s_openapi::api::core::v1::{ISCSIPersistentVolumeSource, Pod};
 use trireme_placement::volumes::attachment::exclusive_name;
 
 use super::{
-    plugin::{Ownership, Place, PodVolume, RemotePlugin, digest, directory_name, wrong_plugin},
+    plugin::{Ownership, PodVolume, RemotePlugin, VolumeLocation, digest, directory_name, wrong_plugin},
     program::Program,
     scsi::{self, SYSFS, attribute},
 };
@@ -24,7 +24,7 @@ use crate::{
 
 const DEFAULT_PORT: u16 = 3260;
 /// The kubelet has a directory for each interface.
-const INTERFACE_FOLDER_PREFIX: &str = "iface-";
+const INTERFACE_DIR_PREFIX: &str = "iface-";
 /// Exit codes of iscsiadm(8).
 const SESSION_EXISTS: i32 = 15;
 const NOT_FOUND: i32 = 21;
@@ -33,7 +33,7 @@ const CHAP_SETTINGS: [&str; 4] = ["username", "password", "username_in", "passwo
 
 #[derive(Default)]
 pub struct Iscsi {
-    /// By the folder of a target. One volume must not log out while another logs in.
+    /// By the directory of a target. One volume must not log out while another logs in.
     targets: NamedLocks,
 }
 
@@ -43,13 +43,13 @@ impl RemotePlugin for Iscsi {
         "iscsi"
     }
 
-    fn locate(&self, volume: &PodVolume) -> Option<Place> {
-        let path = scsi::path(volume, "iscsi", &Target::of(volume).ok()?.staging);
-        Some(Place { unique_name: exclusive_name(volume.spec())?, path })
+    fn locate(&self, volume: &PodVolume) -> Option<VolumeLocation> {
+        let path = scsi::path(volume, "iscsi", &IscsiTarget::of(volume).ok()?.staging);
+        Some(VolumeLocation { unique_name: exclusive_name(volume.spec())?, path })
     }
 
     fn global_map_directory(&self, volume: &PodVolume) -> Option<PathBuf> {
-        let target = Target::of(volume).ok()?;
+        let target = IscsiTarget::of(volume).ok()?;
         Some(volume.plugin_directory("iscsi").join(VOLUME_DEVICES).join(disk_path(target.source, &target.interface)))
     }
 
@@ -58,12 +58,12 @@ impl RemotePlugin for Iscsi {
     }
 
     async fn stage(&self, volume: &PodVolume, _: &Pod) -> Result<(), DriverError> {
-        let target = Target::of(volume)?;
+        let target = IscsiTarget::of(volume)?;
         check_names(target.source)?;
         let secret = volume.host.secret_texts(target.source.secret_ref.as_ref()).await?;
         let portals = target.portals().await?;
         {
-            let _lock = self.targets.lock(&target.folder.to_string_lossy()).await;
+            let _lock = self.targets.lock(&target.dir.to_string_lossy()).await;
             target.create_interface().await?;
             fs::create_dir_all(&target.staging)?;
             let mut logins = Vec::new();
@@ -81,7 +81,7 @@ impl RemotePlugin for Iscsi {
     }
 
     async fn publish(&self, volume: &PodVolume, path: &Path, _: &Pod) -> Result<Ownership, DriverError> {
-        scsi::publish(volume, &Target::of(volume)?.staging, path).await
+        scsi::publish(volume, &IscsiTarget::of(volume)?.staging, path).await
     }
 
     async fn unpublish(&self, volume: &PodVolume, path: &Path) -> Result<(), DriverError> {
@@ -89,45 +89,45 @@ impl RemotePlugin for Iscsi {
     }
 
     async fn unstage(&self, volume: &PodVolume) -> Result<(), DriverError> {
-        let target = Target::of(volume)?;
+        let target = IscsiTarget::of(volume)?;
         if !target.staging.exists() {
             return Ok(());
         }
         let portals = target.portals().await?;
         scsi::unstage(&target.staging, disks(Path::new(SYSFS), &target.source.iqn, &portals, Some(target.source.lun))).await?;
-        let _lock = self.targets.lock(&target.folder.to_string_lossy()).await;
-        if names_in(&target.folder)?.len() > 1 {
+        let _lock = self.targets.lock(&target.dir.to_string_lossy()).await;
+        if names_in(&target.dir)?.len() > 1 {
             return Ok(mount_point::remove_with_entries(&target.staging)?);
         }
         for portal in portals {
-            if !serves_other_volume(Path::new(SYSFS), &target.folder, &target.source.iqn, portal)? {
+            if !serves_other_volume(Path::new(SYSFS), &target.dir, &target.source.iqn, portal)? {
                 target.log_out(portal).await?;
             }
         }
         mount_point::remove_with_entries(&target.staging)?;
-        Ok(mount_point::remove(&target.folder)?)
+        Ok(mount_point::remove(&target.dir)?)
     }
 }
 
-struct Target<'a> {
+struct IscsiTarget<'a> {
     source: &'a ISCSIPersistentVolumeSource,
-    /// Has a folder for each logical unit in use.
-    folder: PathBuf,
+    /// Has a directory for each logical unit in use.
+    dir: PathBuf,
     staging: PathBuf,
     /// The name of an `iface` of open-iscsi.
     interface: String,
 }
 
-impl<'a> Target<'a> {
+impl<'a> IscsiTarget<'a> {
     fn of(volume: &'a PodVolume) -> Result<Self, DriverError> {
         let source = volume.spec().iscsi.as_ref().ok_or_else(wrong_plugin)?;
         let portal = with_port(&source.target_portal);
-        let folder = volume.plugin_directory("iscsi").join(digest(&format!("{portal} {}", source.iqn)));
+        let dir = volume.plugin_directory("iscsi").join(digest(&format!("{portal} {}", source.iqn)));
         let interface = match &source.initiator_name {
             Some(initiator) => format!("trireme-{}", &digest(initiator)[..16]),
             None => source.iscsi_interface.clone().unwrap_or_else(|| "default".to_owned()),
         };
-        Ok(Self { source, staging: folder.join(source.lun.to_string()), folder, interface })
+        Ok(Self { source, staging: dir.join(source.lun.to_string()), dir, interface })
     }
 
     /// With addresses, as the kernel names its sessions.
@@ -195,7 +195,7 @@ impl<'a> Target<'a> {
 /// The kubelet's path for a disk, relative to the plug-in's directory.
 fn disk_path(source: &ISCSIPersistentVolumeSource, interface: &str) -> PathBuf {
     let disk = format!("{}-{}-lun-{}", with_port(&source.target_portal), source.iqn, source.lun);
-    Path::new(&format!("{INTERFACE_FOLDER_PREFIX}{}", directory_name(interface))).join(directory_name(&disk))
+    Path::new(&format!("{INTERFACE_DIR_PREFIX}{}", directory_name(interface))).join(directory_name(&disk))
 }
 
 /// The author of a pod chooses these names. open-iscsi writes them into the lines of its records, and the interface is a file.
@@ -238,7 +238,7 @@ fn with_port(portal: &str) -> String {
     if portal.ends_with(']') || !portal.contains(':') { format!("{portal}:{DEFAULT_PORT}") } else { portal.to_owned() }
 }
 
-/// The folders of the sessions with a target at these portals.
+/// The directories of the sessions with a target at these portals.
 fn sessions(sysfs: &Path, iqn: &str, portals: &[SocketAddr]) -> Vec<PathBuf> {
     let all = sysfs.join("class/iscsi_session");
     let is_at_portal = |session: &&String| {
@@ -247,8 +247,8 @@ fn sessions(sysfs: &Path, iqn: &str, portals: &[SocketAddr]) -> Vec<PathBuf> {
         portals.iter().any(|portal| address.parse() == Ok(portal.ip()) && port.parse() == Ok(portal.port()))
     };
     let names = names_in(&all).unwrap_or_default();
-    let folders = names.iter().filter(is_at_portal).map(|session| all.join(session));
-    folders.filter(|session| attribute(&session.join("targetname")) == iqn).collect()
+    let dirs = names.iter().filter(is_at_portal).map(|session| all.join(session));
+    dirs.filter(|session| attribute(&session.join("targetname")) == iqn).collect()
 }
 
 fn disks(sysfs: &Path, iqn: &str, portals: &[SocketAddr], lun: Option<i32>) -> Vec<String> {
@@ -261,8 +261,8 @@ fn disks(sysfs: &Path, iqn: &str, portals: &[SocketAddr], lun: Option<i32>) -> V
     disks
 }
 
-/// Whether a volume outside the folder `own` has its disk from the session at this portal. Volumes with different folders share a
-/// session if they name its portal differently, or list their portals in another order.
+/// Whether a volume outside the directory `own` has its disk from the session at this portal. Volumes with different directories
+/// share a session if they name its portal differently, or list their portals in another order.
 fn serves_other_volume(sysfs: &Path, own: &Path, iqn: &str, portal: SocketAddr) -> io::Result<bool> {
     let Some(all) = own.parent() else { return Ok(false) };
     let mut devices = Vec::new();
@@ -270,12 +270,10 @@ fn serves_other_volume(sysfs: &Path, own: &Path, iqn: &str, portal: SocketAddr) 
         devices.extend(scsi::multipath_device(sysfs, std::slice::from_ref(&disk)));
         devices.push(disk);
     }
-    let is_of_target = |name: &String| !name.starts_with(INTERFACE_FOLDER_PREFIX) && name != VOLUME_DEVICES;
-    for folder in
-        names_in(all)?.into_iter().filter(is_of_target).map(|name| all.join(name)).filter(|folder| folder.as_path() != own)
-    {
-        for unit in names_in(&folder)? {
-            let Ok(used) = fs::read_link(folder.join(unit).join("device")) else { continue };
+    let is_of_target = |name: &String| !name.starts_with(INTERFACE_DIR_PREFIX) && name != VOLUME_DEVICES;
+    for dir in names_in(all)?.into_iter().filter(is_of_target).map(|name| all.join(name)).filter(|dir| dir.as_path() != own) {
+        for unit in names_in(&dir)? {
+            let Ok(used) = fs::read_link(dir.join(unit).join("device")) else { continue };
             if devices.iter().any(|device| used.ends_with(device)) {
                 return Ok(true);
             }
@@ -328,23 +326,23 @@ mod tests {
         }
         let all = root.path().join("iscsi");
         let portal: SocketAddr = "192.0.2.1:3260".parse().unwrap();
-        for (folder, device, expected) in [
+        for (dir, device, expected) in [
             ("other", "/dev/sdc", true),
             ("other", "/dev/dm-0", true),
             ("other", "/dev/sdd", false),
             ("own", "/dev/sdc", false),
             ("iface-default", "/dev/sdc", false),
         ] {
-            let staging = all.join(folder).join("7");
+            let staging = all.join(dir).join("7");
             fs::create_dir_all(&staging).unwrap();
             symlink(device, staging.join("device")).unwrap();
-            assert_eq!(serves_other_volume(&sysfs, &all.join("own"), "iqn.x", portal).unwrap(), expected, "{folder} {device}");
+            assert_eq!(serves_other_volume(&sysfs, &all.join("own"), "iqn.x", portal).unwrap(), expected, "{dir} {device}");
             fs::remove_dir_all(&all).unwrap();
         }
     }
 
     #[test]
-    fn a_name_can_neither_add_a_setting_nor_leave_the_folder_of_interfaces() {
+    fn a_name_can_neither_add_a_setting_nor_leave_the_directory_of_interfaces() {
         for (field, name, is_accepted) in [
             ("initiatorName", "iqn.2026-01.com.example:node", true),
             ("initiatorName", "iqn.a\niface.transport_name = b\niqn.2026-01.com.example:node", false),

@@ -5,7 +5,7 @@ use std::{io, sync::Arc};
 use trireme_containers::runtime::RuntimeKind;
 
 use super::{
-    plugin::{Place, PodVolume, RemotePlugin},
+    plugin::{PodVolume, RemotePlugin, VolumeLocation},
     users::UserKey,
 };
 use crate::{
@@ -20,7 +20,7 @@ use crate::{
 pub struct Located {
     pub plugin: Arc<dyn RemotePlugin>,
     pub volume: PodVolume,
-    pub place: Place,
+    pub place: VolumeLocation,
 }
 
 impl Located {
@@ -40,8 +40,8 @@ impl Located {
         if !volume.is_raw_block() || volume.host.runtime_kind != RuntimeKind::Real {
             return None;
         }
-        let global_folder = plugin.global_map_directory(volume)?;
-        Some(DeviceMap::new(&volume.host.data_dir, &volume.uid, plugin.name(), volume.volume_name(), &global_folder))
+        let global_dir = plugin.global_map_directory(volume)?;
+        Some(DeviceMap::new(&volume.host.data_dir, &volume.uid, plugin.name(), volume.volume_name(), &global_dir))
     }
 
     pub async fn map_device(&self) -> io::Result<()> {

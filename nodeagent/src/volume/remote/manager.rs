@@ -69,13 +69,13 @@ impl RemoteVolumes {
     ///
     /// # Errors
     /// If they cannot be read. Without them, the node would give away volumes that are mounted.
-    pub fn open(host: &Arc<DriverHost>, csi: &Arc<CsiDrivers>, flex_folder: PathBuf) -> io::Result<Arc<Self>> {
+    pub fn open(host: &Arc<DriverHost>, csi: &Arc<CsiDrivers>, flex_dir: PathBuf) -> io::Result<Arc<Self>> {
         let plugins: Vec<Arc<dyn RemotePlugin>> = vec![
             Arc::new(Csi(Arc::clone(csi))),
             Arc::new(Nfs),
             Arc::new(Iscsi::default()),
             Arc::new(FibreChannel),
-            Arc::new(Flex { folder: flex_folder }),
+            Arc::new(Flex { dir: flex_dir }),
         ];
         let volumes = Self {
             host: Arc::clone(host),
@@ -184,8 +184,8 @@ impl RemoteVolumes {
         self.host.run_to_the_end(mounting).await
     }
 
-    /// The controller takes a volume off the Node's attached ones only while it is not in use. So a Node that has it in both lists
-    /// may stage it.
+    /// The controller takes a volume off the Node's attached ones only while it is not in use. So a Node that has it in both
+    /// lists may stage it.
     async fn until_attached(&self, located: &Located) {
         let version = self.users.lock().mark_in_use(&located.key());
         self.host.status_changed.notify_one();

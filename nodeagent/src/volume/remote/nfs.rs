@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{NFSVolumeSource, Pod};
 use trireme_containers::mounts::is_mount_point;
 
 use super::{
-    plugin::{Ownership, Place, PodVolume, RemotePlugin, wrong_plugin},
+    plugin::{Ownership, PodVolume, RemotePlugin, VolumeLocation, wrong_plugin},
     program::Program,
 };
 use crate::drivers::error::DriverError;
@@ -20,11 +20,11 @@ impl RemotePlugin for Nfs {
         "nfs"
     }
 
-    fn locate(&self, volume: &PodVolume) -> Option<Place> {
+    fn locate(&self, volume: &PodVolume) -> Option<VolumeLocation> {
         let NFSVolumeSource { server, path, .. } = volume.spec().nfs.as_ref()?;
         // Pods share nothing, so one that hangs on a dead server does not hold the lock of another.
         let unique_name = format!("kubernetes.io/nfs/{}/{}/{server}:{path}", volume.uid, volume.volume_name());
-        Some(Place { unique_name, path: volume.directory("nfs") })
+        Some(VolumeLocation { unique_name, path: volume.directory("nfs") })
     }
 
     async fn publish(&self, volume: &PodVolume, path: &Path, _: &Pod) -> Result<Ownership, DriverError> {

@@ -34,7 +34,7 @@ pub trait RemotePlugin: Send + Sync {
     fn name(&self) -> &'static str;
 
     /// `None` for the volumes of other plug-ins. No I/O.
-    fn locate(&self, volume: &PodVolume) -> Option<Place>;
+    fn locate(&self, volume: &PodVolume) -> Option<VolumeLocation>;
 
     /// For a raw block volume, the kubelet's directory that has the device once for each pod. No I/O.
     fn global_map_directory(&self, _volume: &PodVolume) -> Option<PathBuf> {
@@ -90,7 +90,7 @@ pub trait RemotePlugin: Send + Sync {
 
 /// Where a volume is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct VolumeLocation {
     /// The same for all pods that use the volume. The Node's status has it if the volume is attached.
     pub unique_name: String,
     /// What containers get.
@@ -135,7 +135,7 @@ impl PodVolume {
         volume_directory(&self.host.data_dir, &self.uid, kind, self.format.directory_name(&self.name, self.claim.as_ref()))
     }
 
-    /// The node's folder for all volumes of a kind.
+    /// The node's directory for all volumes of a kind.
     pub fn plugin_directory(&self, kind: &str) -> PathBuf {
         plugin_directory(&self.host.data_dir, kind)
     }
@@ -153,11 +153,11 @@ impl PodVolume {
     pub async fn bind(&self, staged: PathBuf, path: &Path) -> io::Result<()> {
         let options = MountOptions::parse(&self.mount_options());
         let path = path.to_owned();
-        on_own_thread(move || if is_mount_point(&path)? { Ok(()) } else { mount::folder(&staged, &path, &options) }).await
+        on_own_thread(move || if is_mount_point(&path)? { Ok(()) } else { mount::dir(&staged, &path, &options) }).await
     }
 }
 
-/// A name of a folder for any text.
+/// A name of a directory for any text.
 pub fn digest(text: &str) -> String {
     format!("{:x}", Sha256::digest(text))
 }
@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_text_names_a_folder_elsewhere() {
+    fn no_text_names_a_directory_elsewhere() {
         assert_eq!(
             directory_name("192.0.2.1:3260-iqn.2026-01.com.example:a-lun-0"),
             "192.0.2.1:3260-iqn.2026-01.com.example:a-lun-0"

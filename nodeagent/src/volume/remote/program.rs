@@ -20,7 +20,7 @@ const MAX_OUTPUT_BYTES: u64 = 1 << 20;
 pub struct Finished {
     pub status: ExitStatus,
     pub output: String,
-    pub complaints: String,
+    pub problems: String,
 }
 
 pub struct Program<'a> {
@@ -38,8 +38,8 @@ impl Program<'_> {
         let mut child =
             command.spawn().map_err(|error| DriverError::Refused(format!("failed to run {name}: {error}; {}", self.remedy)))?;
         let finishing = async {
-            let (output, complaints) = tokio::join!(read(child.stdout.take()), read(child.stderr.take()));
-            Ok(Finished { status: child.wait().await?, output: output?, complaints: complaints? })
+            let (output, problems) = tokio::join!(read(child.stdout.take()), read(child.stderr.take()));
+            Ok(Finished { status: child.wait().await?, output: output?, problems: problems? })
         };
         let too_late = |_| Err(DriverError::Uncertain(format!("{name} timed out after {} s", TIMEOUT.as_secs())));
         tokio::time::timeout(TIMEOUT, finishing).await.unwrap_or_else(too_late)
@@ -47,11 +47,11 @@ impl Program<'_> {
 
     /// Like [`Self::run`], and fails unless the exit code is zero or one of `harmless`.
     pub async fn succeed<S: AsRef<OsStr>>(&self, arguments: &[S], harmless: &[i32]) -> Result<(), DriverError> {
-        let Finished { status, complaints, .. } = self.run(arguments).await?;
+        let Finished { status, problems, .. } = self.run(arguments).await?;
         if status.success() || status.code().is_some_and(|code| harmless.contains(&code)) {
             return Ok(());
         }
-        let line = complaints.split_whitespace().collect::<Vec<_>>().join(" ");
+        let line = problems.split_whitespace().collect::<Vec<_>>().join(" ");
         Err(DriverError::Uncertain(format!("{} failed with {status}: {}", self.path.display(), shortened(&line))))
     }
 }
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_complaints_of_a_program_become_one_line() {
+    async fn the_problems_of_a_program_become_one_line() {
         let shell = Program { path: OsStr::new("sh"), remedy: "" };
         let error = shell.succeed(&["-c", "echo no route >&2; echo login failed >&2; exit 8"], &[]).await.unwrap_err();
         assert_eq!(error.to_string(), "sh failed with exit status: 8: no route login failed");

@@ -46,7 +46,7 @@ pub fn attribute(file: &Path) -> String {
     fs::read_to_string(file).unwrap_or_default().trim().to_owned()
 }
 
-/// The disks, such as `sdb`, that the folder of a SCSI target has for a logical unit, or for all.
+/// The disks, such as `sdb`, that the directory of a SCSI target has for a logical unit, or for all.
 pub fn disks_of_target(target: &Path, lun: Option<i32>) -> Vec<String> {
     let is_wanted = |unit: &&String| lun.is_none_or(|lun| unit.ends_with(&format!(":{lun}")));
     let units = names_in(target).unwrap_or_default();
@@ -144,7 +144,8 @@ pub async fn unstage(staging: &Path, disks: Vec<String>) -> Result<(), DriverErr
     Ok(())
 }
 
-/// An exclusive open fails for a disk that is mounted in any namespace (open(2)). A disk that is out of reach has nothing to save.
+/// An exclusive open fails for a disk that is mounted in any namespace (open(2)). A disk that is out of reach has nothing to
+/// save.
 fn flush(device: &Path) -> io::Result<()> {
     match open(device, OFlag::O_RDONLY | OFlag::O_EXCL | OFlag::O_CLOEXEC, Mode::empty()) {
         Ok(opened) => File::from(opened).sync_all(),

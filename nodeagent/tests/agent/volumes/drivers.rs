@@ -14,9 +14,9 @@ async fn a_pod_gets_its_final_phase_only_after_its_claims_are_unprepared() {
     let shared = json!({ "namespace": "default", "name": "shared", "uid": "claim", "driver": "absent", "devices": [] });
     for (name, command) in [("first", "true"), ("last", "sleep 600")] {
         let pod = node.add("Pod", name, json!({ "spec": script(json!({ "emptyDir": {} }), command) }));
-        let folder = node.path("agent/pods").join(pod["metadata"]["uid"].as_str().unwrap());
-        fs::create_dir_all(&folder).unwrap();
-        fs::write(folder.join("devices.json"), json!({ "allocations": [], "claims": [shared] }).to_string()).unwrap();
+        let dir = node.path("agent/pods").join(pod["metadata"]["uid"].as_str().unwrap());
+        fs::create_dir_all(&dir).unwrap();
+        fs::write(dir.join("devices.json"), json!({ "allocations": [], "claims": [shared] }).to_string()).unwrap();
     }
     node.start();
     node.api.until_at(&pod_path("first"), "ended", |pod| pod["status"]["phase"] == "Succeeded").await;

@@ -8,15 +8,15 @@ use crate::volumes::node::{Node, pod_path, script};
 
 /// Installs the driver `example/NAME`. It logs its commands to the file `calls`, and `cases` answer them.
 pub async fn install(node: &mut Node, name: &str, cases: &str) {
-    let folder = node.path("drivers").join(format!("example~{name}"));
-    fs::create_dir_all(&folder).unwrap();
+    let dir = node.path("drivers").join(format!("example~{name}"));
+    fs::create_dir_all(&dir).unwrap();
     let calls = node.path("calls").display().to_string();
     let text = format!(
         "#!/bin/sh\n[ $1 = init ] || echo $1 >> {calls}\nreply='{{\"status\": \"Success\"}}'\n\
          case $1 in\n{cases}\n*) reply='{{\"status\": \"Not supported\"}}';;\nesac\necho \"$reply\"\n"
     );
-    fs::write(folder.join(name), text).unwrap();
-    fs::set_permissions(folder.join(name), fs::Permissions::from_mode(0o755)).unwrap();
+    fs::write(dir.join(name), text).unwrap();
+    fs::set_permissions(dir.join(name), fs::Permissions::from_mode(0o755)).unwrap();
     node.stop().await;
     node.config.volume_plugin_dir = node.path("drivers");
     node.start();

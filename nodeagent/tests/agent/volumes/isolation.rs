@@ -10,15 +10,15 @@ use trireme_nodeagent::volume::{ownership::Access, shared_mount, tmpfs};
 #[tokio::test]
 async fn containers_cannot_access_the_agents_program_or_volumes_of_other_pods() {
     let fixture = RuntimeFixture::without_network();
-    let pods = fixture.folder.path().canonicalize().unwrap().join("pods");
+    let pods = fixture.dir.path().canonicalize().unwrap().join("pods");
     shared_mount::share(&pods).unwrap();
     let runtime = fixture.open_with_image().await;
     let volume = |pod: &str, name: &str| {
-        let folder = pods.join(pod).join(name);
-        std::fs::create_dir_all(&folder).unwrap();
-        tmpfs::ensure(&folder, Access { mode: 0o755, group: None }, None).unwrap();
-        std::fs::write(folder.join("file"), format!("{name} of {pod}")).unwrap();
-        folder
+        let dir = pods.join(pod).join(name);
+        std::fs::create_dir_all(&dir).unwrap();
+        tmpfs::ensure(&dir, Access { mode: 0o755, group: None }, None).unwrap();
+        std::fs::write(dir.join("file"), format!("{name} of {pod}")).unwrap();
+        dir
     };
     let mut sandboxes = Vec::new();
     for pod in ["one", "two"] {
@@ -31,8 +31,8 @@ async fn containers_cannot_access_the_agents_program_or_volumes_of_other_pods() 
         volume(pod, "late");
     }
     for (sandbox, config) in &sandboxes {
-        let folder = fixture.folder.path().join("runtime/sandboxes").join(sandbox);
-        let shim: serde_json::Value = serde_json::from_slice(&std::fs::read(folder.join("shim.json")).unwrap()).unwrap();
+        let dir = fixture.dir.path().join("runtime/sandboxes").join(sandbox);
+        let shim: serde_json::Value = serde_json::from_slice(&std::fs::read(dir.join("shim.json")).unwrap()).unwrap();
         let process = std::path::Path::new("/proc").join(shim["process"].to_string());
         let mounts = std::fs::read_to_string(process.join("mountinfo")).unwrap();
         let (own, other) = if config.hostname == "one" { ("pods/one/", "pods/two") } else { ("pods/two/", "pods/one") };

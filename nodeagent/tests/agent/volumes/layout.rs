@@ -1,4 +1,5 @@
-//! Tests where volumes are mounted, also those that Trireme 0.3 has set up. `tests/tests/kubelet` compares whole trees with a kubelet.
+//! Tests where volumes are mounted, also those that Trireme 0.3 has set up. `tests/tests/kubelet` compares whole trees with a
+//! kubelet.
 
 use std::{fs, path::PathBuf};
 
@@ -19,15 +20,15 @@ async fn delete(node: &Node, pod: &str) {
 /// Adds a pod with the claim `data` while no agent runs, and gives its volume a record as Trireme 0.3 wrote it.
 fn add_old_pod(node: &Node, plugin: &str, spec: &Value, remote: &Value) -> PathBuf {
     let pod = node.add("Pod", "old", json!({ "spec": script(claim("data"), "sleep 600") }));
-    let folder = node.path("agent/pods").join(pod["metadata"]["uid"].as_str().unwrap());
-    let path = folder.join(format!("volumes/kubernetes.io~{plugin}/v"));
+    let dir = node.path("agent/pods").join(pod["metadata"]["uid"].as_str().unwrap());
+    let path = dir.join(format!("volumes/kubernetes.io~{plugin}/v"));
     let record = json!({
         "name": "v", "plugin": plugin, "is_ready": true, "remote": remote,
         "location": { "path": path, "read_only": false, "medium": "Persistent" },
         "claim": { "claim_name": "data", "volume_name": "data", "spec": spec, "group": null },
     });
-    fs::create_dir_all(folder.join("volume-records")).unwrap();
-    fs::write(folder.join("volume-records/v"), record.to_string()).unwrap();
+    fs::create_dir_all(dir.join("volume-records")).unwrap();
+    fs::write(dir.join("volume-records/v"), record.to_string()).unwrap();
     path
 }
 

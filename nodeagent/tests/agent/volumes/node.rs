@@ -51,7 +51,7 @@ impl Node {
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
-        self.fixture.folder.path().canonicalize().unwrap().join(name)
+        self.fixture.dir.path().canonicalize().unwrap().join(name)
     }
 
     pub fn start(&mut self) {

@@ -1,4 +1,4 @@
-//! Tests the folders of the built-in provisioner. The tests play its controller.
+//! Tests the directories of the built-in provisioner. The tests play its controller.
 
 use std::fs;
 
@@ -28,7 +28,7 @@ fn is_emptied(api: &FakeApi, name: &str) -> bool {
 }
 
 #[tokio::test]
-async fn a_folder_is_created_once_and_a_lost_one_is_not_replaced() {
+async fn a_directory_is_created_once_and_a_lost_one_is_not_replaced() {
     let mut node = Node::new().await;
     provision(&node, "data", "Delete");
     let mut append = script(claim("data"), "echo row >> /data/table; cat /data/table");
@@ -47,11 +47,11 @@ async fn only_a_released_volume_that_no_pod_uses_is_emptied() {
     provision(&node, "busy", "Delete");
     node.keep_running("user", claim("busy")).await;
     node.stop().await;
-    let folder = node.path("agent/volumes");
+    let dir = node.path("agent/volumes");
     let kept = ["bound", "busy", "foreign", "gone", "restored", "retained"];
     for name in kept.iter().chain(&["z-deleted", "z-recycled"]).filter(|name| **name != "busy") {
         provision(&node, name, "Delete");
-        fs::create_dir_all(folder.join(name).join("table")).unwrap();
+        fs::create_dir_all(dir.join(name).join("table")).unwrap();
     }
     for name in ["busy", "foreign", "restored", "retained", "z-deleted", "z-recycled"] {
         node.api.edit(VOLUMES, name, release);
@@ -61,21 +61,19 @@ async fn only_a_released_volume_that_no_pod_uses_is_emptied() {
     }
     node.api.edit(VOLUMES, "foreign", |volume| volume["metadata"]["labels"][NODE_LABEL] = json!("n2"));
     node.api.delete_now("/api/v1/persistentvolumes/gone");
-    fs::write(folder.join(".claims/restored"), "a claim that is younger than the backup").unwrap();
+    fs::write(dir.join(".claims/restored"), "a claim that is younger than the backup").unwrap();
     node.api.fail(Method::PATCH, "z-deleted", 500, 1);
     node.start();
     // The volumes are handled in the order of their names.
     node.api.until("emptied", |api| is_emptied(api, "z-deleted") && is_emptied(api, "z-recycled")).await;
     node.api.until("explained", |_| node.event("restored", "VolumeFailedDelete").is_some()).await;
-    assert!(!folder.join("z-deleted").exists() && !folder.join("z-recycled").exists());
+    assert!(!dir.join("z-deleted").exists() && !dir.join("z-recycled").exists());
     for name in kept {
-        assert!(folder.join(name).exists() && !is_emptied(&node.api, name), "{name}");
+        assert!(dir.join(name).exists() && !is_emptied(&node.api, name), "{name}");
     }
     node.api.delete_gracefully(&pod_path("user"), 1);
     node.api.until("emptied after its pod", |api| is_emptied(api, "busy")).await;
-    assert!(
-        !folder.join("busy").exists() && node.api.get(VOLUMES, "busy").unwrap()["metadata"]["annotations"][CREATED].is_null()
-    );
+    assert!(!dir.join("busy").exists() && node.api.get(VOLUMES, "busy").unwrap()["metadata"]["annotations"][CREATED].is_null());
     node.finish().await;
 }
 
@@ -83,13 +81,13 @@ async fn only_a_released_volume_that_no_pod_uses_is_emptied() {
 async fn a_restored_claim_does_not_get_the_data_of_a_later_one() {
     let mut node = Node::new().await;
     provision(&node, "restored", "Delete");
-    let folder = node.path("agent/volumes");
-    fs::create_dir_all(folder.join("restored")).unwrap();
-    fs::create_dir_all(folder.join(".claims")).unwrap();
-    fs::write(folder.join(".claims/restored"), "a later claim").unwrap();
+    let dir = node.path("agent/volumes");
+    fs::create_dir_all(dir.join("restored")).unwrap();
+    fs::create_dir_all(dir.join(".claims")).unwrap();
+    fs::write(dir.join(".claims/restored"), "a later claim").unwrap();
     let refusal = node.run("user", script(claim("restored"), "true")).await;
     assert!(refusal.contains("has the data of another claim"), "{refusal}");
-    assert_eq!(fs::read_to_string(folder.join(".claims/restored")).unwrap(), "a later claim");
+    assert_eq!(fs::read_to_string(dir.join(".claims/restored")).unwrap(), "a later claim");
     node.finish().await;
 }
 
@@ -122,7 +120,7 @@ async fn a_volume_has_the_size_of_its_claim_and_grows_while_a_pod_uses_it() {
 }
 
 #[tokio::test]
-async fn a_folder_from_before_keeps_its_data_and_its_claim_says_that_it_has_no_limit() {
+async fn a_directory_from_before_keeps_its_data_and_its_claim_says_that_it_has_no_limit() {
     let mut node = Node::new().await;
     provision(&node, "old", "Delete");
     node.api.edit(VOLUMES, "old", |volume| volume["spec"]["capacity"] = json!({ "storage": "1Gi" }));

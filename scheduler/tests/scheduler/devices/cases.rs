@@ -10,7 +10,7 @@ use super::objects::{consumers, object, results, start_scheduler};
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct Step {
+struct CaseStep {
     set: BTreeMap<String, Value>,
     /// Method, a part of the path, status code, and how many requests get it.
     fail: Option<(String, String, u16, usize)>,
@@ -94,7 +94,7 @@ async fn pass(seconds: u64) {
 #[tokio::test(start_paused = true)]
 async fn all_cases() {
     let text = std::fs::read_to_string("tests/scheduler/devices/devices.yaml").unwrap();
-    let cases: BTreeMap<String, Vec<Step>> = trireme_text::yaml::from_str(&text).unwrap();
+    let cases: BTreeMap<String, Vec<CaseStep>> = trireme_text::yaml::from_str(&text).unwrap();
     // The results must not depend on the tie-breaking.
     for ((name, steps), seed) in cases.iter().flat_map(|case| [(case, 0), (case, 1), (case, 2)]) {
         let api = api_with_nodes();

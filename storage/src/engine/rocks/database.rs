@@ -18,7 +18,7 @@ use parking_lot::{Mutex, RwLock};
 use rocksdb::DB;
 
 use super::{
-    folder,
+    dir,
     options::{self, RocksOptions, Shared},
     view::{FoundDamage, RocksView, engine_error, family},
     wal,
@@ -41,7 +41,7 @@ pub(super) struct Database {
     /// The open database, or why it could not be reopened after its disk was full. Readers and writers clone the pointer and
     /// release the lock, so that a long read never delays a replacement of the database.
     current: RwLock<Result<Arc<DB>, EngineError>>,
-    /// The number of the data folder. It changes only while `replacing` is locked.
+    /// The number of the data directory. It changes only while `replacing` is locked.
     data: AtomicU64,
     /// Locked while the database is replaced or reopened.
     replacing: Mutex<()>,
@@ -55,7 +55,7 @@ pub(super) struct Database {
     last_sequence: AtomicU64,
     reserve: Reserve,
     pub damage: FoundDamage,
-    next_temporary_folder: AtomicU64,
+    next_temporary_dir: AtomicU64,
 }
 
 impl Drop for Database {
@@ -111,7 +111,7 @@ fn encoded_bytes(batch: &WriteBatch) -> usize {
     HEADER_BYTES + batch.operations().iter().map(|operation| HEADER_BYTES + operation_bytes(operation)).sum::<usize>()
 }
 
-fn remove_folder(path: &Path) {
+fn remove_dir(path: &Path) {
     if let Err(error) = fs::remove_dir_all(path) {
         tracing::warn!(path = %path.display(), %error, "failed to remove an old data directory");
     }
@@ -119,18 +119,18 @@ fn remove_folder(path: &Path) {
 
 impl Database {
     pub fn open(root: &Path, options: RocksOptions) -> Result<Self, EngineError> {
-        folder::prepare(root)?;
-        let data = folder::current_data(root)?;
+        dir::prepare(root)?;
+        let data = dir::current_data(root)?;
         let shared = Shared::new(&options);
-        let path = folder::data_path(root, data);
+        let path = dir::data_path(root, data);
         let mut opened = open_database(&path, &options, &shared);
         let reserve = Reserve::open(root);
         if matches!(opened, Err(EngineError::NoSpace)) && reserve.release() {
             opened = open_database(&path, &options, &shared);
         }
         let database = opened?;
-        files::sync_folder(root)?;
-        folder::remove_leftovers(root, data)?;
+        files::sync_dir(root)?;
+        dir::remove_leftovers(root, data)?;
         Ok(Self {
             root: root.to_owned(),
             options,
@@ -144,7 +144,7 @@ impl Database {
             last_sequence: AtomicU64::default(),
             reserve,
             damage: FoundDamage::default(),
-            next_temporary_folder: AtomicU64::new(1),
+            next_temporary_dir: AtomicU64::new(1),
         })
     }
 
@@ -168,12 +168,12 @@ impl Database {
     }
 
     pub fn data_path(&self) -> PathBuf {
-        folder::data_path(&self.root, self.data.load(Ordering::Acquire))
+        dir::data_path(&self.root, self.data.load(Ordering::Acquire))
     }
 
-    /// A path for a new temporary folder.
+    /// A path for a new temporary directory.
     pub fn temporary_path(&self, kind: &str) -> PathBuf {
-        self.root.join(format!("{kind}-{}", self.next_temporary_folder.fetch_add(1, Ordering::Relaxed)))
+        self.root.join(format!("{kind}-{}", self.next_temporary_dir.fetch_add(1, Ordering::Relaxed)))
     }
 
     /// Writes a batch. If the disk is full, tries again after reopening the database, and then with the disk reserve.
@@ -252,7 +252,7 @@ impl Database {
     fn is_disk_full(&self, result: &Result<(), EngineError>) -> bool {
         match result {
             Err(EngineError::NoSpace) => true,
-            Err(EngineError::Io { .. }) => self.is_full.load(Ordering::SeqCst) || folder::is_full(&self.root, MIN_FREE_BYTES),
+            Err(EngineError::Io { .. }) => self.is_full.load(Ordering::SeqCst) || dir::is_full(&self.root, MIN_FREE_BYTES),
             _ => false,
         }
     }
@@ -262,11 +262,11 @@ impl Database {
         let _replacing = self.replacing.lock();
         let path = self.data_path();
         // If the database were closed and could not be opened, reads would fail, too.
-        if !folder::has_space(&self.root, MIN_FREE_BYTES + folder::log_bytes(&path)) {
+        if !dir::has_space(&self.root, MIN_FREE_BYTES + dir::log_bytes(&path)) {
             return Err(EngineError::NoSpace);
         }
         self.is_reopening.store(true, Ordering::Relaxed);
-        // A folder can be open only once, so new callers wait until the running ones have ended.
+        // A directory can be open only once, so new callers wait until the running ones have ended.
         let mut current = self.current.write();
         if let Ok(database) = std::mem::replace(&mut *current, Err(EngineError::NoSpace)) {
             close(database);
@@ -308,30 +308,30 @@ impl Database {
         self.wait_closed();
         let number = self.data.load(Ordering::Acquire) + 1;
         let old = self.data_path();
-        let new = folder::data_path(&self.root, number);
+        let new = dir::data_path(&self.root, number);
         // The horizon belongs to the old data.
         self.shared.horizon.store(0, Ordering::Release);
         fail_point!("snapshot/install/rename-before");
         fs::rename(staged, &new).map_err(files::io_error("cannot move", staged))?;
         fail_point!("snapshot/install/rename-after");
-        files::sync_folder(&self.root)?;
+        files::sync_dir(&self.root)?;
         let opened = self.open_restored(&new, validate).and_then(|database| {
             fail_point!("snapshot/install/pointer-before");
-            folder::set_current_data(&self.root, number)?;
+            dir::set_current_data(&self.root, number)?;
             fail_point!("snapshot/install/pointer-after");
             Ok(database)
         });
         let database = match opened {
             Ok(database) => database,
             Err(error) => {
-                // The pointer may have changed even if syncing its folder failed.
-                if folder::current_data(&self.root)? == number {
+                // The pointer may have changed even if syncing its directory failed.
+                if dir::current_data(&self.root)? == number {
                     return Err(error);
                 }
                 match error {
                     // Keep the received files, so that the caller can try again.
                     EngineError::NoSpace => fs::rename(&new, staged).map_err(files::io_error("cannot move", &new))?,
-                    _ => remove_folder(&new),
+                    _ => remove_dir(&new),
                 }
                 return Err(error);
             }
@@ -344,7 +344,7 @@ impl Database {
             if let Ok(database) = replaced {
                 close(database);
             }
-            remove_folder(&old);
+            remove_dir(&old);
         };
         match thread::Builder::new().name("close-database".to_owned()).spawn(remove) {
             Ok(closing) => *self.closing.lock() = Some(closing),
@@ -358,7 +358,7 @@ impl Database {
         path: &Path,
         validate: &mut dyn FnMut(&dyn View) -> Result<(), EngineError>,
     ) -> Result<DB, EngineError> {
-        // Without this file, RocksDB would create a new database in the folder.
+        // Without this file, RocksDB would create a new database in the directory.
         if !path.join("CURRENT").exists() {
             return Err(EngineError::Corruption("the snapshot contains no database".into()));
         }
@@ -380,8 +380,8 @@ mod tests {
 
     #[test]
     fn reads_return_the_error_of_a_failed_reopening() {
-        let folder = tempfile::tempdir().unwrap();
-        let database = Database::open(folder.path(), RocksOptions::for_log()).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let database = Database::open(dir.path(), RocksOptions::for_log()).unwrap();
         let current = database.data_path().join("CURRENT");
         let intact = fs::read(&current).unwrap();
         fs::write(&current, "damaged").unwrap();
@@ -395,8 +395,8 @@ mod tests {
 
     #[test]
     fn a_reopened_database_that_lost_writes_is_not_used() {
-        let folder = tempfile::tempdir().unwrap();
-        let database = Database::open(folder.path(), RocksOptions::for_state()).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let database = Database::open(dir.path(), RocksOptions::for_state()).unwrap();
         let mut batch = WriteBatch::default();
         batch.put(Keyspace::Meta, b"key".as_slice(), b"value".as_slice());
         database.write(&batch, Durability::NoSync).unwrap();

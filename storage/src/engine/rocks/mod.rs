@@ -1,11 +1,11 @@
 //! The engine of the state on disk: a RocksDB database with a column family for each key space.
 //!
-//! The database is in a numbered data folder. Installing a snapshot fills another folder, and then switches to it by replacing
-//! one small file (see `folder`).
+//! The database is in a numbered data directory. Installing a snapshot fills another directory, and then switches to it by
+//! replacing one small file (see `dir`).
 
 mod checkpoint;
 mod database;
-pub(super) mod folder;
+pub(super) mod dir;
 mod options;
 pub mod reader;
 mod view;
@@ -30,7 +30,7 @@ pub struct RocksEngine {
 }
 
 impl RocksEngine {
-    /// Opens the engine in the folder `path`, or creates one.
+    /// Opens the engine in the directory `path`, or creates one.
     ///
     /// # Errors
     /// [`EngineError::NewerFormat`]: nothing was changed. [`EngineError::NoSpace`]: the caller can try again.
@@ -100,7 +100,7 @@ impl Engine for RocksEngine {
     }
 
     fn size_bytes(&self) -> u64 {
-        folder::size_bytes(&self.database.data_path())
+        dir::size_bytes(&self.database.data_path())
     }
 
     fn space(&self) -> Space {

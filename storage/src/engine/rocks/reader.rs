@@ -1,4 +1,4 @@
-//! Reads the folder of a stopped engine without changing it, to check the data on disk.
+//! Reads the directory of a stopped engine without changing it, to check the data on disk.
 
 use std::{
     collections::BTreeSet,
@@ -9,7 +9,7 @@ use std::{
 use rocksdb::{DB, DBRecoveryMode, ReadOptions};
 
 use super::{
-    folder,
+    dir,
     options::{self, RocksOptions, Shared},
     view::{RocksView, engine_error, family},
 };
@@ -31,17 +31,17 @@ pub struct Damage {
 }
 
 impl RocksReader {
-    /// Opens the engine in the folder `root`.
+    /// Opens the engine in the directory `root`.
     ///
     /// # Errors
     /// [`EngineError::Io`] if there is no engine, or if its database cannot be opened.
     pub fn open(root: &Path, options: RocksOptions) -> Result<Self, EngineError> {
         let missing =
             || EngineError::Io { context: root.display().to_string(), message: "there is no store in this directory".into() };
-        if !folder::is_initialized(root)? {
+        if !dir::is_initialized(root)? {
             return Err(missing());
         }
-        let path = folder::data_path(root, folder::current_data(root)?);
+        let path = dir::data_path(root, dir::current_data(root)?);
         if !path.is_dir() {
             return Err(missing());
         }
@@ -68,7 +68,7 @@ impl RocksReader {
 
     /// The database's file `LOCK`, which a running master has locked.
     pub fn lock_path(root: &Path) -> Result<PathBuf, EngineError> {
-        Ok(folder::data_path(root, folder::current_data(root)?).join("LOCK"))
+        Ok(dir::data_path(root, dir::current_data(root)?).join("LOCK"))
     }
 
     /// Reads every block of every table and returns the files with wrong checksums.
@@ -128,7 +128,7 @@ fn table_name(message: &str) -> Option<String> {
 
 /// The total size of an engine's files.
 pub fn size_bytes(root: &Path) -> Result<u64, EngineError> {
-    let path = folder::data_path(root, folder::current_data(root)?);
+    let path = dir::data_path(root, dir::current_data(root)?);
     let entries = fs::read_dir(&path).map_err(io_error("cannot list", &path))?;
     Ok(entries.flatten().filter_map(|entry| entry.metadata().ok()).map(|metadata| metadata.len()).sum())
 }

@@ -56,7 +56,7 @@ impl TornRecord {
     }
 }
 
-/// Checks the write-ahead log in the folder of a database whose writes are all synced. Changes nothing.
+/// Checks the write-ahead log in the directory of a database whose writes are all synced. Changes nothing.
 ///
 /// # Errors
 /// [`EngineError::Corruption`] if a complete record is damaged.

@@ -7,10 +7,10 @@
 //! ```
 //!
 //! Numbers have 4 bytes and are big-endian. The body is all that follows the header. Checksums are CRC-32C. That of the header
-//! also covers the frame's [`Place`], so a frame is valid nowhere else, for example inside a value.
+//! also covers the frame's [`FramePosition`], so a frame is valid nowhere else, for example inside a value.
 //!
-//! A frame is written over zeros, and synced before the next one. So a power cut can tear only the last frame, and what is missing
-//! of it reads as zeros. Any other difference is damage, and may have hit an acknowledged write.
+//! A frame is written over zeros, and synced before the next one. So a power cut can tear only the last frame, and what is
+//! missing of it reads as zeros. Any other difference is damage, and may have hit an acknowledged write.
 
 use std::ops::Range;
 
@@ -33,7 +33,7 @@ const LOG: u8 = b'l';
 
 /// Where a frame starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct FramePosition {
     pub segment: u64,
     pub offset: usize,
 }
@@ -53,25 +53,25 @@ impl Header {
         self.body_checksum
     }
 
-    pub fn encode(&self, place: Place) -> [u8; HEADER_BYTES] {
+    pub fn encode(&self, position: FramePosition) -> [u8; HEADER_BYTES] {
         let mut header = [0; HEADER_BYTES];
         let mut rest = header.as_mut_slice();
         rest.put_u32(self.length);
         rest.put_u32(self.zero_sectors);
         rest.put_u32(self.body_checksum);
-        let place = [place.segment, place.offset as u64].map(u64::to_be_bytes);
-        let checksum = crc32c::crc32c_append(crc32c::crc32c(place.as_flattened()), &header[..12]);
+        let position = [position.segment, position.offset as u64].map(u64::to_be_bytes);
+        let checksum = crc32c::crc32c_append(crc32c::crc32c(position.as_flattened()), &header[..12]);
         header[12..].copy_from_slice(&checksum.to_be_bytes());
         header
     }
 
-    /// The header at `place` in the bytes of its segment, if there is a valid one.
-    fn at(bytes: &[u8], place: Place) -> Option<Self> {
-        let found = bytes.get(place.offset..)?.first_chunk::<HEADER_BYTES>()?;
+    /// The header at `position` in the bytes of its segment, if there is a valid one.
+    fn at(bytes: &[u8], position: FramePosition) -> Option<Self> {
+        let found = bytes.get(position.offset..)?.first_chunk::<HEADER_BYTES>()?;
         let number = |position: usize| u32::from_be_bytes(found.as_chunks::<4>().0[position]);
         let header = Self { length: number(0), zero_sectors: number(1), body_checksum: number(2) };
         let has_whole_sectors = header.length > 0 && (header.length as usize).is_multiple_of(SECTOR_BYTES);
-        (has_whole_sectors && header.encode(place) == *found).then_some(header)
+        (has_whole_sectors && header.encode(position) == *found).then_some(header)
     }
 }
 
@@ -186,16 +186,16 @@ pub(super) enum Found<'s> {
     Damage,
 }
 
-/// Looks at `place` in the bytes of its segment.
-pub(super) fn find(bytes: &[u8], place: Place) -> Found<'_> {
-    let rest = &bytes[place.offset..];
-    let Some(header) = Header::at(bytes, place) else {
+/// Looks at `position` in the bytes of its segment.
+pub(super) fn find(bytes: &[u8], position: FramePosition) -> Found<'_> {
+    let rest = &bytes[position.offset..];
+    let Some(header) = Header::at(bytes, position) else {
         if is_zeros(rest) {
             return Found::End;
         }
         let (header, after) = rest.split_at(HEADER_BYTES.min(rest.len()));
-        let mut later_offsets = (place.offset..bytes.len()).step_by(SECTOR_BYTES).skip(1);
-        let is_last = later_offsets.all(|offset| Header::at(bytes, Place { offset, ..place }).is_none());
+        let mut later_offsets = (position.offset..bytes.len()).step_by(SECTOR_BYTES).skip(1);
+        let is_last = later_offsets.all(|offset| Header::at(bytes, FramePosition { offset, ..position }).is_none());
         return if is_last && (is_zeros(header) || is_zeros(after)) { Found::Torn } else { Found::Damage };
     };
     let Some((frame, after)) = rest.split_at_checked(header.length as usize) else { return Found::Damage };

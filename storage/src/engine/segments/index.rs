@@ -12,15 +12,15 @@ use std::{
 use bytes::Bytes;
 
 use super::{
-    folder,
-    frame::{self, Change, Header, Place},
+    dir,
+    frame::{self, Change, FramePosition, Header},
 };
 use crate::engine::{EngineError, Keyspace, Span, View, Visit, files::io_error};
 
 /// A frame on disk.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct StoredFrame {
-    place: Place,
+    position: FramePosition,
     length: usize,
     body_checksum: u32,
 }
@@ -50,7 +50,7 @@ impl Index {
 
     /// The oldest segment that has a row of the key space `log`.
     pub fn oldest_segment(&self) -> Option<u64> {
-        self.log.values().map(|value| value.frame.place.segment).min()
+        self.log.values().map(|value| value.frame.position.segment).min()
     }
 
     /// Fails once a read has found damage.
@@ -58,10 +58,10 @@ impl Index {
         self.damage.get().cloned().map_or(Ok(()), Err)
     }
 
-    /// Applies the changes of the frame that is stored at `place`.
-    pub fn apply(&mut self, bytes: &[u8], header: &Header, place: Place) -> Result<(), EngineError> {
-        let frame = StoredFrame { place, length: bytes.len(), body_checksum: header.body_checksum() };
-        for (keyspace, change) in frame::changes(bytes).ok_or_else(|| self.damage_at(place))? {
+    /// Applies the changes of the frame that is stored at `position`.
+    pub fn apply(&mut self, bytes: &[u8], header: &Header, position: FramePosition) -> Result<(), EngineError> {
+        let frame = StoredFrame { position, length: bytes.len(), body_checksum: header.body_checksum() };
+        for (keyspace, change) in frame::changes(bytes).ok_or_else(|| self.damage_at(position))? {
             if keyspace == Keyspace::Meta {
                 apply_change(&mut self.meta, change, |range| Bytes::copy_from_slice(&bytes[range]));
             } else {
@@ -71,18 +71,18 @@ impl Index {
         Ok(())
     }
 
-    pub fn damage_at(&self, place: Place) -> EngineError {
-        folder::damage(&folder::segment_path(&self.root, place.segment), &format!("is damaged at byte {}", place.offset))
+    pub fn damage_at(&self, position: FramePosition) -> EngineError {
+        dir::damage(&dir::segment_path(&self.root, position.segment), &format!("is damaged at byte {}", position.offset))
     }
 
     /// Reads are rare, so no file stays open for them.
     fn read_frame(&self, frame: StoredFrame) -> Result<Vec<u8>, EngineError> {
-        let path = folder::segment_path(&self.root, frame.place.segment);
+        let path = dir::segment_path(&self.root, frame.position.segment);
         let mut bytes = vec![0; frame.length];
-        let read = File::open(&path).and_then(|file| file.read_exact_at(&mut bytes, frame.place.offset as u64));
+        let read = File::open(&path).and_then(|file| file.read_exact_at(&mut bytes, frame.position.offset as u64));
         read.map_err(io_error("cannot read", &path))?;
         if frame::body_checksum(&bytes) != frame.body_checksum {
-            return Err(self.damage.get_or_init(|| self.damage_at(frame.place)).clone());
+            return Err(self.damage.get_or_init(|| self.damage_at(frame.position)).clone());
         }
         Ok(bytes)
     }

@@ -8,7 +8,7 @@ use std::{fs, ops::ControlFlow, path::Path};
 use bytes::Bytes;
 
 use super::{
-    folder::{self, Lock, Manifest},
+    dir::{self, Lock, Manifest},
     replay,
     writer::Writer,
 };
@@ -24,24 +24,24 @@ use crate::{
 /// About this many bytes of rows are copied with one write.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// Whether the folder has a log in format 1.
+/// Whether the directory has a log in format 1.
 ///
 /// # Errors
 /// [`EngineError::NewerFormat`], or if the format cannot be read.
 pub fn is_in_rocksdb(root: &Path) -> Result<bool, EngineError> {
-    Ok(!is_in_segments(root)? && rocks::folder::has_data(root)?)
+    Ok(!is_in_segments(root)? && rocks::dir::has_data(root)?)
 }
 
 pub(crate) fn is_in_segments(root: &Path) -> Result<bool, EngineError> {
     Ok(files::read_format(root, LOG_FORMAT)? == Some(LOG_FORMAT))
 }
 
-/// Gives the folder a log in segments, unless it has one. The caller must hold its lock.
+/// Gives the directory a log in segments, unless it has one. The caller must hold its lock.
 pub(super) fn ensure_segments(root: &Path) -> Result<(), EngineError> {
     if is_in_segments(root)? {
         return Ok(());
     }
-    if !rocks::folder::has_data(root)? {
+    if !rocks::dir::has_data(root)? {
         // Segments are never replaced by an empty log, whatever has happened to `FORMAT`.
         if !Manifest::exists(root) {
             Writer::create(root)?;
@@ -50,10 +50,10 @@ pub(super) fn ensure_segments(root: &Path) -> Result<(), EngineError> {
     }
     // It stays open until the switch: an earlier version knows only RocksDB's lock.
     let old = RocksEngine::open(root, RocksOptions::for_log())?;
-    folder::remove_log(root)?;
+    dir::remove_log(root)?;
     if let Err(error) = copy_to_segments(&old, root) {
         // A partial copy would use the scarce space.
-        folder::remove_log(root)?;
+        dir::remove_log(root)?;
         return Err(error);
     }
     files::write_format(root, LOG_FORMAT)?;
@@ -67,10 +67,10 @@ fn copy_to_segments(old: &RocksEngine, root: &Path) -> Result<(), EngineError> {
     engine::read(old, |view| copy_rows(view, |batch| writer.write(batch, Durability::Sync, Space::Enough)))
 }
 
-/// Converts a log to format 1, which earlier versions open. Does nothing unless the folder has a log in segments.
+/// Converts a log to format 1, which earlier versions open. Does nothing unless the directory has a log in segments.
 ///
 /// # Errors
-/// If the log is in use or damaged, or the disk is full. The folder then has the whole log in one of the two formats.
+/// If the log is in use or damaged, or the disk is full. The directory then has the whole log in one of the two formats.
 pub fn convert_to_rocksdb(root: &Path) -> Result<(), EngineError> {
     if !is_in_segments(root)? {
         return Ok(());
@@ -81,27 +81,27 @@ pub fn convert_to_rocksdb(root: &Path) -> Result<(), EngineError> {
         return Ok(());
     }
     let replayed = replay::replay(root)?;
-    files::sync_folder(root)?;
-    rocks::folder::remove_all_data(root)?;
+    files::sync_dir(root)?;
+    rocks::dir::remove_all_data(root)?;
     if let Err(error) = copy_to_rocksdb(&replayed.index, root) {
-        rocks::folder::remove_all_data(root)?;
+        rocks::dir::remove_all_data(root)?;
         return Err(error);
     }
     files::write_format(root, FORMAT)?;
-    folder::remove_log(root)
+    dir::remove_log(root)
 }
 
-/// RocksDB's engine refuses a folder of a later format, so its database is written one level down and then moved.
+/// RocksDB's engine refuses a directory of a later format, so its database is written one level down and then moved.
 fn copy_to_rocksdb(log: &dyn View, root: &Path) -> Result<(), EngineError> {
-    let stage = rocks::folder::conversion_path(root);
+    let stage = rocks::dir::conversion_path(root);
     let new = RocksEngine::open(&stage, RocksOptions::for_log())?;
     copy_rows(log, |batch| new.write(batch, Durability::Sync))?;
     drop(new);
-    let data = rocks::folder::data_path(&stage, rocks::folder::current_data(&stage)?);
-    let target = rocks::folder::data_path(root, rocks::folder::current_data(root)?);
+    let data = rocks::dir::data_path(&stage, rocks::dir::current_data(&stage)?);
+    let target = rocks::dir::data_path(root, rocks::dir::current_data(root)?);
     fs::rename(&data, target).map_err(io_error("cannot move", &data))?;
-    files::sync_folder(&stage)?;
-    files::sync_folder(root)?;
+    files::sync_dir(&stage)?;
+    files::sync_dir(root)?;
     fs::remove_dir_all(&stage).map_err(io_error("cannot remove", &stage))
 }
 

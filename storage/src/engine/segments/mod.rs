@@ -8,7 +8,7 @@
 //! - **Invariant**: a segment's file is removed only when the durable manifest does not list it.
 //! - **Invariant**: at most one frame is not synced.
 
-mod folder;
+mod dir;
 mod frame;
 mod index;
 mod migration;
@@ -25,7 +25,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
 pub use self::migration::{convert_to_rocksdb, is_in_rocksdb};
-use self::{folder::Lock, index::Index, writer::Writer};
+use self::{dir::Lock, index::Index, writer::Writer};
 pub(crate) use self::{migration::is_in_segments, replay::SegmentReader};
 use super::{
     Checkpoint, Durability, Engine, EngineError, Keyspace, Reader, Space, Stage, View, WriteBatch, files, reserve::Reserve, rocks,
@@ -44,7 +44,7 @@ pub struct SegmentEngine {
 }
 
 impl SegmentEngine {
-    /// Opens the log in the folder `path`, or creates one. Converts a log of format 1 first.
+    /// Opens the log in the directory `path`, or creates one. Converts a log of format 1 first.
     ///
     /// # Errors
     /// [`EngineError::NewerFormat`] and [`EngineError::Corruption`]: the log was not changed. [`EngineError::NoSpace`]: the
@@ -52,7 +52,7 @@ impl SegmentEngine {
     pub fn open(path: impl AsRef<Path>) -> Result<Self, EngineError> {
         let root = path.as_ref();
         if files::read_format(root, LOG_FORMAT)?.is_none() {
-            files::create_folder(root)?;
+            files::create_dir(root)?;
         }
         let lock = Lock::for_writing(root)?;
         migration::ensure_segments(root)?;
@@ -62,13 +62,13 @@ impl SegmentEngine {
             opened = Writer::open(root);
         }
         let writer = opened?;
-        // Only now: the segments have been read back, and the folder with its `FORMAT` is synced.
-        rocks::folder::remove_all_data(root)?;
+        // Only now: the segments have been read back, and the directory with its `FORMAT` is synced.
+        rocks::dir::remove_all_data(root)?;
         Ok(Self { root: root.to_owned(), index: writer.index(), writer: Mutex::new(writer), reserve, _lock: lock })
     }
 
-    /// Makes sure that the next few MiB need no new file, if the disk has the space. A young log has small segments, so a disk that
-    /// another program fills would stop it before its master has handed over the leadership.
+    /// Makes sure that the next few MiB need no new file, if the disk has the space. A young log has small segments, so a disk
+    /// that another program fills would stop it before its master has handed over the leadership.
     ///
     /// # Errors
     /// When a file cannot be written, for another reason than a full disk.
@@ -134,7 +134,7 @@ impl Engine for SegmentEngine {
     }
 
     fn size_bytes(&self) -> u64 {
-        folder::size_bytes(&self.root)
+        dir::size_bytes(&self.root)
     }
 
     fn space(&self) -> Space {

@@ -7,8 +7,8 @@ use std::{
 };
 
 use super::{
-    folder::{self, Segment},
-    frame::{HEADER_BYTES, Header, Place},
+    dir::{self, Segment},
+    frame::{FramePosition, HEADER_BYTES, Header},
     replay::Tail,
 };
 use crate::{
@@ -30,12 +30,12 @@ pub(super) struct NewestSegment {
 impl NewestSegment {
     /// `file` must have only zeros after the segment's frames.
     pub fn new(root: &Path, segment: Segment, file: File) -> Self {
-        Self { segment, path: folder::segment_path(root, segment.number), file, leftover_bytes: 0, withheld_headers: Vec::new() }
+        Self { segment, path: dir::segment_path(root, segment.number), file, leftover_bytes: 0, withheld_headers: Vec::new() }
     }
 
     /// Opens the segment that an earlier process wrote to. Makes its last frame durable, and erases a torn one.
     pub fn resume(root: &Path, segment: Segment, tail: &Tail) -> Result<Self, EngineError> {
-        let path = folder::segment_path(root, segment.number);
+        let path = dir::segment_path(root, segment.number);
         let file = File::options().write(true).open(&path).map_err(io_error("cannot open", &path))?;
         let mut newest = Self::new(root, segment, file);
         // If the sync of this frame has failed, the kernel shows it but no longer writes it. So a sync alone is not enough.
@@ -60,25 +60,25 @@ impl NewestSegment {
     /// Writes a frame with its header, and syncs it.
     ///
     /// That includes [`Durability::NoSync`], because several unsynced frames could be torn in ways that look like damage.
-    pub fn append(&mut self, frame: &mut [u8], header: &Header, durability: Durability) -> Result<Place, EngineError> {
+    pub fn append(&mut self, frame: &mut [u8], header: &Header, durability: Durability) -> Result<FramePosition, EngineError> {
         assert!(frame.len() <= self.free_bytes(), "a segment never grows");
         self.erase_leftover()?;
-        let place = Place { segment: self.segment.number, offset: self.segment.used_bytes };
+        let position = FramePosition { segment: self.segment.number, offset: self.segment.used_bytes };
         self.leftover_bytes = frame.len();
         if durability == Durability::NoSync && fail_point::kills_are_power_cuts(Purpose::Log) {
             frame[..HEADER_BYTES].fill(0);
-            self.write_at(frame, place.offset)?;
-            self.withheld_headers.push((place.offset, header.encode(place)));
+            self.write_at(frame, position.offset)?;
+            self.withheld_headers.push((position.offset, header.encode(position)));
         } else {
             fail_point!("engine/sync/before");
             self.write_withheld_headers()?;
-            frame[..HEADER_BYTES].copy_from_slice(&header.encode(place));
-            self.write_at(frame, place.offset)?;
+            frame[..HEADER_BYTES].copy_from_slice(&header.encode(position));
+            self.write_at(frame, position.offset)?;
             self.sync()?;
         }
         self.leftover_bytes = 0;
         self.segment.used_bytes += frame.len();
-        Ok(place)
+        Ok(position)
     }
 
     /// Afterwards, all frames are durable.

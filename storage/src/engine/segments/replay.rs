@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use super::{
-    folder::{self, Lock, Manifest, Segment},
-    frame::{self, Found, Place},
+    dir::{self, Lock, Manifest, Segment},
+    frame::{self, Found, FramePosition},
     index::Index,
 };
 use crate::engine::{EngineError, View, files};
@@ -42,34 +42,34 @@ pub(super) fn replay(root: &Path) -> Result<Replayed, EngineError> {
 }
 
 fn read_segment(root: &Path, segment: &Segment) -> Result<Vec<u8>, EngineError> {
-    let path = folder::segment_path(root, segment.number);
-    let bytes = files::read_file(&path)?.ok_or_else(|| folder::damage(&path, "is missing"))?;
+    let path = dir::segment_path(root, segment.number);
+    let bytes = files::read_file(&path)?.ok_or_else(|| dir::damage(&path, "is missing"))?;
     if bytes.len() != segment.size_bytes {
-        return Err(folder::damage(&path, &format!("has {} bytes, and not {}", bytes.len(), segment.size_bytes)));
+        return Err(dir::damage(&path, &format!("has {} bytes, and not {}", bytes.len(), segment.size_bytes)));
     }
     Ok(bytes)
 }
 
 fn apply_frames(index: &mut Index, segment: &Segment, bytes: &[u8]) -> Result<Tail, EngineError> {
-    let mut place = Place { segment: segment.number, offset: 0 };
+    let mut position = FramePosition { segment: segment.number, offset: 0 };
     let mut last_frame: &[u8] = &[];
     let is_torn = loop {
-        match frame::find(bytes, place) {
+        match frame::find(bytes, position) {
             Found::Frame(frame, header) => {
-                index.apply(frame, &header, place)?;
-                place.offset += frame.len();
+                index.apply(frame, &header, position)?;
+                position.offset += frame.len();
                 last_frame = frame;
             }
             Found::End => break false,
             Found::Torn => break true,
-            Found::Damage => return Err(index.damage_at(place)),
+            Found::Damage => return Err(index.damage_at(position)),
         }
     };
     // The frames that the manifest knows of were synced.
-    if place.offset < segment.used_bytes {
-        return Err(index.damage_at(place));
+    if position.offset < segment.used_bytes {
+        return Err(index.damage_at(position));
     }
-    Ok(Tail { last_frame: last_frame.to_vec(), end: place.offset, is_torn })
+    Ok(Tail { last_frame: last_frame.to_vec(), end: position.offset, is_torn })
 }
 
 /// The segments of a stopped master, opened for reading.
@@ -92,8 +92,8 @@ impl SegmentReader {
         self.replayed.tail.is_torn
     }
 
-    /// The total size of the segments in a folder.
+    /// The total size of the segments in a directory.
     pub fn size_bytes(root: &Path) -> u64 {
-        folder::size_bytes(root)
+        dir::size_bytes(root)
     }
 }

@@ -11,7 +11,7 @@ use std::{
 use parking_lot::RwLock;
 
 use super::{
-    folder::{self, Manifest, Segment},
+    dir::{self, Manifest, Segment},
     frame::{self, Header},
     index::Index,
     newest::NewestSegment,
@@ -46,7 +46,7 @@ pub(super) struct Writer {
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        // The thread must not outlive the lock of the folder.
+        // The thread must not outlive the lock of the directory.
         self.take_next();
     }
 }
@@ -55,16 +55,16 @@ impl Writer {
     /// Writes the files of an empty log.
     pub fn create(root: &Path) -> Result<(), EngineError> {
         let newest = Segment { number: 1, size_bytes: MIN_SEGMENT_BYTES, used_bytes: 0 };
-        folder::create_segment(root, newest.number, newest.size_bytes)?;
+        dir::create_segment(root, newest.number, newest.size_bytes)?;
         Manifest { closed: Vec::new(), newest, meta: BTreeMap::new() }.write(root)
     }
 
-    /// Opens the log. The caller must hold the lock of the folder. Changes nothing if the log is damaged.
+    /// Opens the log. The caller must hold the lock of the directory. Changes nothing if the log is damaged.
     pub fn open(root: &Path) -> Result<Self, EngineError> {
         let Replayed { index, closed, newest, tail } = replay::replay(root)?;
-        // An earlier process may have ended between a rename and the sync of the folder.
-        files::sync_folder(root)?;
-        folder::remove_other_segments(root, &[closed.as_slice(), &[newest]].concat())?;
+        // An earlier process may have ended between a rename and the sync of the directory.
+        files::sync_dir(root)?;
+        dir::remove_other_segments(root, &[closed.as_slice(), &[newest]].concat())?;
         Ok(Self {
             root: root.to_owned(),
             index: Arc::new(RwLock::new(index)),
@@ -88,8 +88,8 @@ impl Writer {
             if frame.len() > writer.newest.free_bytes() {
                 writer.start_segment(frame.len(), space)?;
             }
-            let place = writer.newest.append(&mut frame, &header, durability)?;
-            writer.index.write().apply(&frame, &header, place)
+            let position = writer.newest.append(&mut frame, &header, durability)?;
+            writer.index.write().apply(&frame, &header, position)
         })?;
         self.has_deleted |= batch.operations().iter().any(|operation| !matches!(operation, WriteOperation::Put { .. }));
         if space == Space::Enough {
@@ -123,7 +123,7 @@ impl Writer {
             }
             writer.has_deleted = false;
             for segment in writer.closed.drain(..count) {
-                if let Err(error) = files::remove_file(&folder::segment_path(&writer.root, segment.number)) {
+                if let Err(error) = files::remove_file(&dir::segment_path(&writer.root, segment.number)) {
                     tracing::warn!(%error, "failed to remove a purged segment of the log; retrying at the next start");
                 }
             }
@@ -159,7 +159,7 @@ impl Writer {
         }
         let root = self.root.clone();
         let size_bytes = self.next_size_bytes();
-        let create = move || folder::create_segment(&root, newest.number + 1, size_bytes);
+        let create = move || dir::create_segment(&root, newest.number + 1, size_bytes);
         // Without a thread, the write that needs the segment creates it.
         let spawned = thread::Builder::new().name("log-segment".to_owned()).spawn(create);
         self.next = spawned.ok().map(|creating| NextSegment { size_bytes, creating });
@@ -179,14 +179,14 @@ impl Writer {
             None => {
                 let wanted_bytes = if space == Space::Enough { self.next_size_bytes() } else { MIN_SEGMENT_BYTES };
                 let size_bytes = wanted_bytes.max(needed_bytes);
-                (folder::create_segment(&self.root, number, size_bytes)?, size_bytes)
+                (dir::create_segment(&self.root, number, size_bytes)?, size_bytes)
             }
         };
         let segment = Segment { number, size_bytes, used_bytes: 0 };
         let closed = [self.closed.as_slice(), &[self.newest.segment()]].concat();
         let listed = self.write_manifest(closed.clone(), segment);
         if listed == Err(EngineError::NoSpace) {
-            files::remove_file(&folder::segment_path(&self.root, number))?;
+            files::remove_file(&dir::segment_path(&self.root, number))?;
         }
         listed?;
         self.closed = closed;

@@ -10,7 +10,7 @@ use serde_json::json;
 use trireme_primitives::clock::{Clock, SystemClock};
 use trireme_tests::{cluster::Cluster, connection::Connection};
 use trireme_transport::{
-    certificates::{Authority, KeyFolder, Lifetime, Subject},
+    certificates::{CertificateAuthority, KeyDir, Lifetime, Subject},
     dial::speaking,
     tls::LiveCertificate,
     unverified_tls,
@@ -75,19 +75,18 @@ impl CallerSpec {
     /// The client accepts any server, so only the server can end a connection.
     fn tls(&self, cluster: &Cluster) -> ClientConfig {
         let (now, elsewhere) = (SystemClock.now(), tempfile::tempdir().unwrap());
-        let folder = if self.flaw == Some(Flaw::Foreign) { elsewhere.path().to_owned() } else { cluster.layout().pki() };
-        let authority = Authority::open(&folder, now).unwrap();
+        let dir = if self.flaw == Some(Flaw::Foreign) { elsewhere.path().to_owned() } else { cluster.layout().pki() };
+        let ca = CertificateAuthority::open(&dir, now).unwrap();
         let issued = self.certificate.clone().map(|CertificateSpec { user, group, dns }| {
             let (organizations, dns_names) = (Vec::from_iter(group), Vec::from_iter(dns));
             let subject = Subject { common_name: user, organizations, dns_names, addresses: Vec::new() };
             let age = SignedDuration::from_hours(if self.flaw == Some(Flaw::Expired) { 48 } else { 0 });
-            authority.issue(&subject, Lifetime::days(1), now - age).unwrap()
+            ca.issue(&subject, Lifetime::days(1), now - age).unwrap()
         });
-        let read =
-            |(process, name): &(String, String)| KeyFolder::new(&cluster.layout().process_pki(process)).read(name).unwrap();
+        let read = |(process, name): &(String, String)| KeyDir::new(&cluster.layout().process_pki(process)).read(name).unwrap();
         let mut tls = unverified_tls::client();
         if let Some(credentials) = issued.or(self.file.as_ref().map(read)) {
-            tls.client_auth_cert_resolver = LiveCertificate::new(authority.certificate(), &credentials).unwrap();
+            tls.client_auth_cert_resolver = LiveCertificate::new(ca.certificate(), &credentials).unwrap();
         }
         tls
     }
@@ -100,8 +99,8 @@ impl CallerSpec {
         send(Method::POST, &accounts, json!({ "metadata": { "name": name } }).to_string()).await;
         let binding = pod.as_ref().map(|pod| json!({ "apiVersion": "v1", "kind": "Pod", "name": pod }));
         let request = json!({ "spec": { "audiences": audience.as_slice(), "boundObjectRef": binding } });
-        let answer = send(Method::POST, &format!("{accounts}/{name}/token"), request.to_string()).await;
-        let token = answer.body["status"]["token"].as_str().unwrap_or_else(|| panic!("{answer:?}"));
+        let response = send(Method::POST, &format!("{accounts}/{name}/token"), request.to_string()).await;
+        let token = response.body["status"]["token"].as_str().unwrap_or_else(|| panic!("{response:?}"));
         if self.flaw == Some(Flaw::Deleted) {
             assert_eq!(send(Method::DELETE, &format!("{accounts}/{name}"), String::new()).await.code, 200);
         }

@@ -40,8 +40,8 @@ pub async fn call(channel: Channel, verb: &str, keys: &str) -> Result<(), Status
 /// A refused watch is no error of its stream.
 async fn watch(channel: Channel, create: WatchCreateRequest) -> Result<(), Status> {
     let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-    let mut answers = WatchClient::new(channel).watch(stream::iter([request]).chain(stream::pending())).await?.into_inner();
-    match answers.message().await?.unwrap().cancel_reason {
+    let mut responses = WatchClient::new(channel).watch(stream::iter([request]).chain(stream::pending())).await?.into_inner();
+    match responses.message().await?.unwrap().cancel_reason {
         reason if reason.is_empty() => Ok(()),
         reason if reason.contains("permission denied") => Err(Status::permission_denied(reason)),
         reason => Err(Status::unknown(reason)),

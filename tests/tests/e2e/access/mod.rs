@@ -41,19 +41,19 @@ impl Matrix {
         names.split(' ').any(|name| name == "ALL" || name == caller || is_set_with_caller(name))
     }
 
-    /// Sends all requests of one port as one caller, and describes the wrong answers.
+    /// Sends all requests of one port as one caller, and describes the wrong responses.
     async fn check(&self, table: &PortTable, address: SocketAddr, name: &str, caller: &Caller) -> Vec<String> {
         let mut session = Session::open(address, caller).await;
         let mut wrong = Vec::new();
-        for (request, answers) in &table.requests {
-            let rules = [&table.always, answers, &table.otherwise].into_iter().flat_map(|rules| rules.split("; "));
+        for (request, responses) in &table.requests {
+            let rules = [&table.always, responses, &table.otherwise].into_iter().flat_map(|rules| rules.split("; "));
             let mut rules = rules.filter_map(|rule| rule.split_once(' '));
             let (expected, _) = rules.find(|(_, callers)| self.includes(callers, name)).unwrap();
             let mut words = request.split(' ');
             let (verb, target) = (words.next().unwrap(), words.next().unwrap_or_default());
-            let (answer, details) = session.send(verb, target, words.next().map(|body| &self.bodies[body])).await;
-            if answer != expected {
-                wrong.push(format!("{} {request} by {name}: {answer}, expected {expected}. {details}", table.port));
+            let (response, details) = session.send(verb, target, words.next().map(|body| &self.bodies[body])).await;
+            if response != expected {
+                wrong.push(format!("{} {request} by {name}: {response}, expected {expected}. {details}", table.port));
             }
         }
         wrong
@@ -61,7 +61,7 @@ impl Matrix {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_caller_gets_the_answers_of_the_matrix() {
+async fn every_caller_gets_the_responses_of_the_matrix() {
     let matrix: Matrix = trireme_text::yaml::from_str(include_str!("matrix.yaml")).unwrap();
     let specs: BTreeMap<String, CallerSpec> = trireme_text::yaml::from_str(include_str!("callers.yaml")).unwrap();
     let tokens = tempfile::NamedTempFile::new().unwrap();
@@ -83,5 +83,5 @@ async fn every_caller_gets_the_answers_of_the_matrix() {
         wrong.extend(join_all(checks).await.into_iter().flatten());
     }
     wrong.sort();
-    assert!(wrong.is_empty(), "{} wrong answers:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(wrong.is_empty(), "{} wrong responses:\n{}", wrong.len(), wrong.join("\n"));
 }

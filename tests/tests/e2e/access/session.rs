@@ -17,7 +17,7 @@ pub struct Session<'a> {
 }
 
 /// The code as the matrix writes it, and the text of an error.
-type Answer = (String, String);
+type CallOutcome = (String, String);
 
 impl<'a> Session<'a> {
     pub async fn open(address: SocketAddr, caller: &'a Caller) -> Self {
@@ -25,8 +25,8 @@ impl<'a> Session<'a> {
     }
 
     /// `verb` is an HTTP method, or a call of the etcd API.
-    pub async fn send(&mut self, verb: &str, target: &str, body: Option<&Value>) -> Answer {
-        let answer = match self.channel.clone() {
+    pub async fn send(&mut self, verb: &str, target: &str, body: Option<&Value>) -> CallOutcome {
+        let response = match self.channel.clone() {
             None => Err("not connected".into()),
             Some(channel) if verb.starts_with(char::is_uppercase) => self.http(channel, verb, target, body).await,
             Some(channel) => match etcd::call(channel, verb, target).await {
@@ -34,13 +34,19 @@ impl<'a> Session<'a> {
                 Err(status) => Ok((format!("{:?}", status.code()), status.message().to_owned())),
             },
         };
-        answer.unwrap_or_else(|error| {
+        response.unwrap_or_else(|error| {
             self.channel = None;
             ("closed".to_owned(), format!("{error:?}"))
         })
     }
 
-    async fn http(&self, mut channel: Channel, method: &str, path: &str, body: Option<&Value>) -> Result<Answer, Box<dyn Error>> {
+    async fn http(
+        &self,
+        mut channel: Channel,
+        method: &str,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<CallOutcome, Box<dyn Error>> {
         let query = if method != "GET" && !path.contains('?') { "?dryRun=All" } else { "" };
         let content_type = if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
         let request = Request::builder().method(method).uri(format!("{path}{query}")).header(CONTENT_TYPE, content_type);

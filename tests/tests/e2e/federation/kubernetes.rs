@@ -1,5 +1,5 @@
-//! A control plane of Kubernetes itself: etcd, kube-apiserver and kube-controller-manager. Its ports are fixed, so it needs a network
-//! of its own.
+//! A control plane of Kubernetes itself: etcd, kube-apiserver and kube-controller-manager. Its ports are fixed, so it needs a
+//! network of its own.
 
 use std::{
     fs::{self, File},
@@ -25,46 +25,41 @@ contexts: [{name: trireme, context: {cluster: member, user: admin}}]
 ";
 
 pub struct Kubernetes {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     processes: Vec<Child>,
 }
 
 impl Kubernetes {
     pub async fn start() -> Self {
-        let programs = cache::folder().join("kubernetes/bin");
+        let programs = cache::dir().join("kubernetes/bin");
         assert!(programs.exists(), "run `cargo xtask kubernetes`");
-        let mut plane = Self { folder: tempfile::tempdir().unwrap(), processes: Vec::new() };
-        fs::write(plane.folder.path().join("tokens"), "admin-token,admin,1,system:masters\n").unwrap();
+        let mut plane = Self { dir: tempfile::tempdir().unwrap(), processes: Vec::new() };
+        fs::write(plane.dir.path().join("tokens"), "admin-token,admin,1,system:masters\n").unwrap();
         fs::write(plane.kubeconfig(), KUBECONFIG).unwrap();
         assert!(
-            Command::new("openssl")
-                .args(["genrsa", "-out", "key", "2048"])
-                .current_dir(&plane.folder)
-                .status()
-                .unwrap()
-                .success()
+            Command::new("openssl").args(["genrsa", "-out", "key", "2048"]).current_dir(&plane.dir).status().unwrap().success()
         );
         plane.spawn("etcd".into(), ETCD);
         plane.spawn(programs.join("kube-apiserver"), API_SERVER);
-        plane.kubectl().until("get --raw /readyz", |answer| answer == "ok").await;
+        plane.kubectl().until("get --raw /readyz", |response| response == "ok").await;
         plane.spawn(programs.join("kube-controller-manager"), CONTROLLERS);
         plane.kubectl().until_shows("serviceaccount/default", "{.metadata.name}", "default").await;
         plane
     }
 
     fn spawn(&mut self, program: PathBuf, arguments: &str) {
-        let log = File::create(self.folder.path().join(program.file_name().unwrap()).with_extension("log")).unwrap();
+        let log = File::create(self.dir.path().join(program.file_name().unwrap()).with_extension("log")).unwrap();
         let mut command = Command::new(program);
-        command.args(arguments.split_whitespace()).current_dir(&self.folder).stdout(log.try_clone().unwrap()).stderr(log);
+        command.args(arguments.split_whitespace()).current_dir(&self.dir).stdout(log.try_clone().unwrap()).stderr(log);
         self.processes.push(command.spawn().unwrap());
     }
 
     pub fn kubeconfig(&self) -> PathBuf {
-        self.folder.path().join("kubeconfig")
+        self.dir.path().join("kubeconfig")
     }
 
     pub fn kubectl(&self) -> Kubectl {
-        Kubectl::installed(self.kubeconfig(), self.folder.path())
+        Kubectl::installed(self.kubeconfig(), self.dir.path())
     }
 }
 

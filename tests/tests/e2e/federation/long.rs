@@ -10,7 +10,7 @@ use kube::{
 };
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
-use trireme_tests::{cluster::Pods, isolated_network, kubectl::PATIENCE, pods};
+use trireme_tests::{cluster::Pods, isolated_network, kubectl::WAIT_TIMEOUT, pods};
 
 use super::{
     ONE_MASTER, PLACEMENT, READY, REPLICAS, SERVICE, SETTINGS, join, kubernetes::Kubernetes, set_config_map, start_host, versions,
@@ -164,7 +164,7 @@ async fn a_change_reaches_ten_members_with_1000_objects_and_then_nothing_is_writ
                 }
             }
         });
-        timeout(PATIENCE, join_all(arrivals)).await.unwrap();
+        timeout(WAIT_TIMEOUT, join_all(arrivals)).await.unwrap();
         times.push(start.elapsed());
         sleep(Duration::from_millis(200)).await;
     }

@@ -8,18 +8,18 @@ use super::files::example;
 
 #[test]
 fn the_check_passes_the_example_and_finds_a_plugin_that_makes_a_machine_twice() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let check = |plugin: &Path| {
         let mut command = Command::new(binary());
-        command.args(["provider", "check", "--create-in", "a", "--set"]).arg(format!("folder={}", folder.path().display()));
+        command.args(["provider", "check", "--create-in", "a", "--set"]).arg(format!("folder={}", dir.path().display()));
         command.arg(plugin).output().unwrap()
     };
     let passed = check(&example("files.py"));
     assert!(passed.status.success(), "{passed:?}");
     assert_eq!(String::from_utf8_lossy(&passed.stdout).matches("ok  ").count(), 7, "{passed:?}");
-    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
 
-    let careless = folder.path().join("careless.py");
+    let careless = dir.path().join("careless.py");
     fs::copy(example("files.py"), &careless).unwrap();
     let source = fs::read_to_string(&careless).unwrap();
     fs::write(&careless, source.replace("{name}.machine", "{len(list(folder.iterdir()))}.machine")).unwrap();

@@ -22,18 +22,18 @@ pub fn example(file: &str) -> PathBuf {
 }
 
 pub fn python() -> PathBuf {
-    cache::folder().join("python/bin/python")
+    cache::dir().join("python/bin/python")
 }
 
 pub struct Files {
-    pub folder: PathBuf,
+    pub dir: PathBuf,
 }
 
 impl Files {
     /// With the machines of `node-1` to `node-3`.
     pub fn install(cluster: &Cluster) -> Self {
-        let files = Self { folder: cluster.folder().join("cloud") };
-        fs::create_dir(&files.folder).unwrap();
+        let files = Self { dir: cluster.dir().join("cloud") };
+        fs::create_dir(&files.dir).unwrap();
         files.set_fault("");
         for (name, zone) in [("node-1", "zone-a"), ("node-2", "zone-b"), ("node-3", "zone-c")] {
             let machine =
@@ -42,28 +42,28 @@ impl Files {
         }
         let provider = format!("{} -S {}", python().display(), example("files.py").display());
         let script = cluster.layout().providers().join("files");
-        fs::write(&script, SCRIPT.replace("FOLDER", &files.folder.to_string_lossy()).replace("PROVIDER", &provider)).unwrap();
+        fs::write(&script, SCRIPT.replace("FOLDER", &files.dir.to_string_lossy()).replace("PROVIDER", &provider)).unwrap();
         fs::set_permissions(&script, fs::Permissions::from_mode(0o700)).unwrap();
         files
     }
 
     pub fn machine(&self, name: &str) -> PathBuf {
-        self.folder.join(format!("{name}.machine"))
+        self.dir.join(format!("{name}.machine"))
     }
 
     pub fn set_fault(&self, commands: &str) {
-        fs::write(self.folder.join("next-fault"), commands).unwrap();
-        fs::rename(self.folder.join("next-fault"), self.folder.join("fault")).unwrap();
+        fs::write(self.dir.join("next-fault"), commands).unwrap();
+        fs::rename(self.dir.join("next-fault"), self.dir.join("fault")).unwrap();
     }
 
     pub fn calls(&self, operation: &str) -> usize {
-        let calls = fs::read_to_string(self.folder.join("calls")).unwrap_or_default();
+        let calls = fs::read_to_string(self.dir.join("calls")).unwrap_or_default();
         calls.lines().filter(|call| call.starts_with(operation)).count()
     }
 
     /// The files whose names contain this.
     pub fn find(&self, part: &str) -> Vec<PathBuf> {
-        let paths = fs::read_dir(&self.folder).unwrap().map(|entry| entry.unwrap().path());
+        let paths = fs::read_dir(&self.dir).unwrap().map(|entry| entry.unwrap().path());
         paths.filter(|path| path.file_name().unwrap().to_string_lossy().contains(part)).collect()
     }
 }

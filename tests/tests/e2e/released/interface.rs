@@ -1,5 +1,5 @@
-//! Finds what a binary offers to scripts, one fact on each line: commands, flags with their variables, values and defaults, settings,
-//! fields of JSON, exit codes, routes and metrics.
+//! Finds what a binary offers to scripts, one fact on each line: commands, flags with their variables, values and defaults,
+//! settings, fields of JSON, exit codes, routes and metrics.
 
 use std::{
     collections::BTreeSet,
@@ -103,11 +103,11 @@ fn add_command(binary: &Path, command: &str, facts: &mut Facts) {
 }
 
 fn add_results(binary: &Path, cluster: &Cluster, facts: &mut Facts) {
-    let snapshot = cluster.folder().join("snapshot").display().to_string();
+    let snapshot = cluster.dir().join("snapshot").display().to_string();
     cluster.trireme(&["snapshot", "save", &snapshot]);
     let run_in_cluster = |words: &str| {
         let words = words.replace("FILE", &snapshot);
-        Command::new(binary).args(words.split(' ')).env("TRIREME_DATA_DIR", cluster.folder()).output().unwrap()
+        Command::new(binary).args(words.split(' ')).env("TRIREME_DATA_DIR", cluster.dir()).output().unwrap()
     };
     for command in WITH_JSON {
         if let Ok(json) = serde_json::from_slice(&run_in_cluster(&format!("{command} -o json")).stdout) {

@@ -22,7 +22,7 @@ const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn released(version: &str) -> PathBuf {
-    let path = cache::folder().join("released").join(version).join("trireme");
+    let path = cache::dir().join("released").join(version).join("trireme");
     assert!(path.is_file(), "{} is missing; run `cargo xtask released`", path.display());
     path
 }
@@ -69,8 +69,8 @@ async fn a_cluster_is_upgraded_one_process_at_a_time_under_load() {
 }
 
 async fn upgrade_under_load(version: &str) {
-    let folder = tempfile::tempdir().unwrap();
-    let place = folder.path().join("trireme");
+    let dir = tempfile::tempdir().unwrap();
+    let place = dir.path().join("trireme");
     let cluster = start_with_pods(version, &place).await;
     let client = cluster.client("trireme").await;
     let containers = pods::containers_by_pod(&pods::list(&client).await.unwrap());
@@ -111,8 +111,8 @@ async fn upgrade_under_load(version: &str) {
 #[ignore = "needs root and the binaries of the releases"]
 async fn a_local_cluster_of_each_release_opens_with_its_objects_and_images() {
     for version in RELEASES {
-        let folder = tempfile::tempdir().unwrap();
-        let place = folder.path().join("trireme");
+        let dir = tempfile::tempdir().unwrap();
+        let place = dir.path().join("trireme");
         let cluster = start_with_pods(version, &place).await;
         let kubectl = cluster.kubectl();
         kubectl.ok(&["create", "secret", "generic", "kept", "--from-literal=key=value"]);
@@ -137,8 +137,8 @@ async fn running_pods_keep_their_volumes_and_leave_nothing_behind() {
     }
 }
 
-/// The container `writer` notes each of its starts in the volume, and exits when it finds the file `stop`. The log of `reader` shows
-/// the notes, because the shims of the first release cannot run commands.
+/// The container `writer` notes each of its starts in the volume, and exits when it finds the file `stop`. The log of `reader`
+/// shows the notes, because the shims of the first release cannot run commands.
 fn pod_with_volume(name: &str, mut volume: Value) -> String {
     volume["name"] = json!("data");
     let mounts = json!([{ "name": "data", "mountPath": "/data" }, { "name": "data", "mountPath": "/part", "subPath": "part" }]);
@@ -152,8 +152,8 @@ fn pod_with_volume(name: &str, mut volume: Value) -> String {
 }
 
 async fn upgrade_with_volumes(version: &str) {
-    let folder = tempfile::tempdir().unwrap();
-    let place = folder.path().join("trireme");
+    let dir = tempfile::tempdir().unwrap();
+    let place = dir.path().join("trireme");
     install(&released(version), &place);
     let cluster = Cluster::start_binary(place.clone(), Pods::Real, 1, &[]);
     image::load(&cluster);
@@ -170,8 +170,8 @@ async fn upgrade_with_volumes(version: &str) {
     }
     create(&pod_with_volume("old", volume.clone()));
     until_notes("old\n").await;
-    let pod_folders = cluster.layout().process(NODES[0]).join("pods/pods");
-    let volumes = pod_folders.join(kubectl.line("get pod old -o jsonpath={.metadata.uid}")).join("volumes");
+    let pod_dirs = cluster.layout().process(NODES[0]).join("pods/pods");
+    let volumes = pod_dirs.join(kubectl.line("get pod old -o jsonpath={.metadata.uid}")).join("volumes");
 
     install(&binary(), &place);
     for name in cluster.masters().iter().map(String::as_str).chain([NODES[0]]) {
@@ -188,5 +188,5 @@ async fn upgrade_with_volumes(version: &str) {
     }
 
     kubectl.ok(&["delete", "pods", "--all", "--timeout=120s"]);
-    assert_eq!(fs::read_dir(pod_folders).unwrap().count(), 0, "{version}");
+    assert_eq!(fs::read_dir(pod_dirs).unwrap().count(), 0, "{version}");
 }

@@ -38,20 +38,20 @@ fn records() -> String {
     text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ") + "\n").collect()
 }
 
-fn start_bind(folder: &std::path::Path) -> tokio::process::Child {
-    fs::write(folder.join("zone"), ZONE).unwrap();
+fn start_bind(dir: &std::path::Path) -> tokio::process::Child {
+    fs::write(dir.join("zone"), ZONE).unwrap();
     let settings = format!(
-        "options {{ directory {folder:?}; listen-on port {PORT} {{ 127.0.0.1; }}; listen-on-v6 {{ none; }}; recursion no; notify no;
+        "options {{ directory {dir:?}; listen-on port {PORT} {{ 127.0.0.1; }}; listen-on-v6 {{ none; }}; recursion no; notify no;
          dnssec-validation no; pid-file none; session-keyfile none; allow-transfer {{ any; }}; }}; controls {{ }};
          key cluster {{ algorithm hmac-sha256; secret \"{KEY}\"; }};
          zone example.test {{ type primary; file \"zone\"; allow-update {{ key cluster; }}; }};"
     );
-    fs::write(folder.join("named.conf"), settings).unwrap();
-    // AppArmor keeps the installed program out of this folder.
-    fs::copy("/usr/sbin/named", folder.join("named")).expect("the package bind9 is installed");
-    tokio::process::Command::new(folder.join("named"))
+    fs::write(dir.join("named.conf"), settings).unwrap();
+    // AppArmor keeps the installed program out of this directory.
+    fs::copy("/usr/sbin/named", dir.join("named")).expect("the package bind9 is installed");
+    tokio::process::Command::new(dir.join("named"))
         .args(["-f", "-n1", "-c"])
-        .arg(folder.join("named.conf"))
+        .arg(dir.join("named.conf"))
         .kill_on_drop(true)
         .spawn()
         .unwrap()
@@ -71,8 +71,8 @@ async fn a_name_stays_in_its_namespace(cluster: &Cluster, address: &str) {
 }
 
 pub async fn names_follow_their_objects(cluster: &Cluster, address: &str) {
-    let folder = tempfile::tempdir().unwrap();
-    let _bind = start_bind(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let _bind = start_bind(dir.path());
     expect("theirs 60 IN A", records).await;
     let events = || cluster.kubectl().ok(&["events", "--all-namespaces", "--types=Warning"]);
     apply(cluster, &zone("d3Jvbmc="));

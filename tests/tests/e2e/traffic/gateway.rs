@@ -48,7 +48,7 @@ pub fn shop(address: &str) -> String {
 
 /// Puts a new certificate into the Secret, and returns a request that trusts only that one.
 fn renew_certificate(cluster: &Cluster, address: &str) -> String {
-    let [certificate, key] = ["shop.crt", "shop.key"].map(|name| cluster.folder().join(name).display().to_string());
+    let [certificate, key] = ["shop.crt", "shop.key"].map(|name| cluster.dir().join(name).display().to_string());
     let options = "req -x509 -newkey rsa:2048 -nodes -subj /CN=shop -addext subjectAltName=DNS:shop.example.test";
     let made = Command::new("openssl").args(options.split(' ')).args(["-out", &certificate, "-keyout", &key]).output().unwrap();
     assert!(made.status.success(), "{made:?}");
@@ -75,7 +75,7 @@ pub fn metrics(cluster: &Cluster) -> String {
 }
 
 fn proxy_pids(cluster: &Cluster) -> Vec<String> {
-    let pattern = format!("serve-gateway {}/", cluster.folder().display());
+    let pattern = format!("serve-gateway {}/", cluster.dir().display());
     let found = Command::new("pgrep").args(["-f", &pattern]).output().unwrap();
     String::from_utf8_lossy(&found.stdout).lines().map(str::to_owned).collect()
 }
@@ -144,8 +144,8 @@ pub async fn no_request_fails_while_everything_changes(cluster: &Cluster, addres
     expect("proxies: 3", || proxies(cluster)).await;
 }
 
-/// Upstream's definitions add schemas and defaults, and need a download.
-pub async fn the_gateway_api_begins_with_its_definitions(cluster: &Cluster) {
+/// Upstream's CRDs add schemas and defaults, and need a download.
+pub async fn the_gateway_api_begins_with_its_crds(cluster: &Cluster) {
     for (kind, plural, scope, version) in [
         ("GatewayClass", "gatewayclasses", "Cluster", "v1"),
         ("Gateway", "gateways", "Namespaced", "v1"),

@@ -32,7 +32,7 @@ async fn an_ingress_of_another_class_is_left_to_traefik() {
     let cluster = &Cluster::start_with(Pods::Real, 1, &["--masters", "1"]);
     start_web(cluster, 1).await;
     cluster.kubectl().ok(&["annotate", "ingressclass/trireme", "trireme.io/host-ports=80,443"]);
-    let mut traefik = tokio::process::Command::new(cache::folder().join("traefik/bin/traefik"));
+    let mut traefik = tokio::process::Command::new(cache::dir().join("traefik/bin/traefik"));
     traefik
         .args(["--entryPoints.web.address=127.0.0.1:8000", "--global.checkNewVersion=false"])
         .env("KUBECONFIG", cluster.kubeconfig());

@@ -76,7 +76,7 @@ async fn a_site_stays_reachable_and_protected_through_changes_and_failures() {
     start_web(cluster, 3).await;
     let address = gateway::an_ingress_gets_an_address_and_serves(cluster).await;
     gateway::no_request_fails_while_everything_changes(cluster, &address).await;
-    gateway::the_gateway_api_begins_with_its_definitions(cluster).await;
+    gateway::the_gateway_api_begins_with_its_crds(cluster).await;
     external_dns::names_follow_their_objects(cluster, &address).await;
     policies::hold_for_pods_services_node_ports_dns_and_the_gateway(cluster, &address).await;
     gateway::the_site_outlives_its_zone_and_all_masters(cluster, &address).await;

@@ -55,8 +55,8 @@ pub async fn hold_for_pods_services_node_ports_dns_and_the_gateway(cluster: &Clu
     let output = |arguments: &[&str]| String::from_utf8_lossy(&kubectl.run(arguments, "").stdout).into_owned();
     expect("closed", || output(&["logs", "client"])).await;
     let from_client = || output(&["exec", "client", "--", "sh", "-c", "timeout 1 wget -O- http://web 2>&1; echo failed=$?"]);
-    let answer = from_client();
-    assert!(answer.contains("Connecting to web (10.") && !answer.contains("web-"), "{answer}");
+    let response = from_client();
+    assert!(response.contains("Connecting to web (10.") && !response.contains("web-"), "{response}");
     let web = kubectl.ok(&["get", "pods", "-l=app=web", "-o=jsonpath={.items[0].metadata.name}"]);
     let denied = cluster.try_trireme(&["network", "check", "client", &format!("{web}:8080")]);
     let report = String::from_utf8_lossy(&denied.stdout);
@@ -64,9 +64,9 @@ pub async fn hold_for_pods_services_node_ports_dns_and_the_gateway(cluster: &Clu
 
     kubectl.ok(&["label", "pod/client", "friend=true"]);
     expect("10 answers", || {
-        let answers =
+        let responses =
             output(&["exec", "client", "--", "sh", "-c", "for i in $(seq 10); do timeout 1 wget -qO- http://web || break; done"]);
-        format!("{} answers", answers.lines().count())
+        format!("{} answers", responses.lines().count())
     })
     .await;
     let allowed = cluster.trireme(&["network", "check", "client", &format!("{web}:8080")]);

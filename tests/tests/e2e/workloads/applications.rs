@@ -33,9 +33,9 @@ async fn curl(arguments: &[&str]) -> Result<String, String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-async fn wait_for_answer(arguments: &[&str], expected: &str) {
+async fn wait_for_response(arguments: &[&str], expected: &str) {
     let what = format!("{arguments:?} answers with {expected}");
-    eventually(&what, async || require(curl(arguments).await?, |answer| answer.contains(expected))).await;
+    eventually(&what, async || require(curl(arguments).await?, |response| response.contains(expected))).await;
 }
 
 #[tokio::test]
@@ -60,12 +60,12 @@ async fn a_web_shop_keeps_a_cart_while_all_its_pods_are_replaced() {
     let cluster = cluster_with(&["python", "redis"]);
     let namespace = Namespace::with(&cluster, "shop", include_str!("manifests/shop.yaml")).await;
     let cart = format!("{}/carts/alice", url_of(&namespace, "frontend").await);
-    wait_for_answer(&["-X", "PUT", "--data", "count=2", &format!("{cart}/oar")], "saved").await;
-    wait_for_answer(&["-X", "PUT", "--data", "count=1", &format!("{cart}/sail")], "saved").await;
-    wait_for_answer(&[&cart], r#"{"total":380}"#).await;
+    wait_for_response(&["-X", "PUT", "--data", "count=2", &format!("{cart}/oar")], "saved").await;
+    wait_for_response(&["-X", "PUT", "--data", "count=1", &format!("{cart}/sail")], "saved").await;
+    wait_for_response(&[&cart], r#"{"total":380}"#).await;
 
     namespace.kubectl("delete pods --all").await;
-    wait_for_answer(&[&cart], r#"{"total":380}"#).await;
+    wait_for_response(&[&cart], r#"{"total":380}"#).await;
 }
 
 #[tokio::test]
@@ -74,7 +74,7 @@ async fn prometheus_discovers_and_scrapes_masters_nodes_and_pods() {
     let namespace = Namespace::with(&cluster, "monitoring", include_str!("manifests/prometheus.yaml")).await;
     let url = format!("{}/api/v1/query", url_of(&namespace, "prometheus").await);
     let wait_for_count = async |series: &str, count: usize| {
-        wait_for_answer(&["--data-urlencode", &format!("query=count({series})"), &url], &format!(r#","{count}"]"#)).await;
+        wait_for_response(&["--data-urlencode", &format!("query=count({series})"), &url], &format!(r#","{count}"]"#)).await;
     };
     for (series, count) in [
         (r#"up{job="apiservers"} == 1"#, 3),
@@ -97,7 +97,7 @@ async fn rabbitmq_forms_a_cluster_and_keeps_a_message_through_a_rolling_update()
     namespace.wait_for_rollout("statefulset/rabbitmq").await;
     let api = format!("{}:15672/api", url_of(&namespace, "rabbitmq").await);
     let request = async |method: &str, path: &str, body: &str, expected: &str| {
-        wait_for_answer(&["--user", "admin:only-for-tests", "-X", method, "--data", body, &format!("{api}/{path}")], expected)
+        wait_for_response(&["--user", "admin:only-for-tests", "-X", method, "--data", body, &format!("{api}/{path}")], expected)
             .await;
     };
     let all_running = [r#"{"running":true}"#; 3].join(",");

@@ -68,7 +68,7 @@ impl<'a> Namespace<'a> {
         self.client.request_text(request).await.map_err(|error| format!("{path}: {error}"))
     }
 
-    /// The value at a JSON pointer in the answer for a path. It is null if the answer has none.
+    /// The value at a JSON pointer in the response for a path. It is null if the response has none.
     pub async fn field(&self, path: &str, pointer: &str) -> Result<Value, String> {
         let object: Value = serde_json::from_str(&self.read(path).await?).map_err(|error| error.to_string())?;
         Ok(object.pointer(pointer).cloned().unwrap_or_default())

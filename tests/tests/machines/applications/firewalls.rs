@@ -1,4 +1,5 @@
-//! The real ufw and firewalld. They run in a root folder of their own, because installing them would switch them on for the machine.
+//! The real ufw and firewalld. They run in a root directory of their own, because installing them would switch them on for the
+//! machine.
 
 use std::{fs, process::Command};
 
@@ -46,7 +47,7 @@ async fn a_cluster_works_behind_firewalld_also_after_it_reloads() {
         machine.path("firewall-cmd"),
         format!("#!/bin/sh\nexec chroot {} firewall-cmd \"$@\"\n", machine.path("root").display()),
     )
-    .expect("the folder is writable");
+    .expect("the directory is writable");
     machine.run("mount -t tmpfs tmpfs /usr/local/sbin\ninstall firewall-cmd /usr/local/sbin");
     machine.start("chroot root dbus-daemon --system --nofork --nopidfile");
     machine.start("chroot root firewalld --nofork --nopid --log-target console");

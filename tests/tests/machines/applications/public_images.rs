@@ -22,7 +22,7 @@ USER 999:999
 VOLUME /var/lib/redis
 WORKDIR /var/lib/redis
 ENTRYPOINT ["redis-server", "--appendonly", "yes"]"#;
-/// PostgreSQL refuses a data folder with another owner or mode.
+/// PostgreSQL refuses a data directory with another owner or mode.
 const POSTGRES: &str = r#"USER root
 RUN mkdir -p /var/lib/postgresql/data && chown app:app /var/lib/postgresql/data && chmod 700 /var/lib/postgresql/data
 USER app

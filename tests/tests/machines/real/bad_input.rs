@@ -43,8 +43,8 @@ fn a_mistake_gets_one_line_and_changes_nothing() {
         ("trireme init --zone a --set pod-cidr=10.96.0.0/16".to_owned(), "overlaps"),
         ("trireme upgrade package/trireme".to_owned(), "not in a cluster"),
     ] {
-        let complaint = m2.refused(&command);
-        assert!(complaint.contains(expected), "{command}: {complaint}");
+        let problem = m2.refused(&command);
+        assert!(problem.contains(expected), "{command}: {problem}");
         assert_eq!(m2.state(), untouched, "{command}");
     }
     let kubectl = "kubectl --kubeconfig /etc/trireme/admin.kubeconfig";
@@ -65,8 +65,8 @@ fn a_mistake_gets_one_line_and_changes_nothing() {
     for (file, expected) in
         [("foreign", "specify a binary for that architecture"), ("text", "not a binary"), ("/bin/true", "is not trireme")]
     {
-        let complaint = m1.refused(&format!("trireme upgrade {file}"));
-        assert!(complaint.contains(expected), "{complaint}");
+        let problem = m1.refused(&format!("trireme upgrade {file}"));
+        assert!(problem.contains(expected), "{problem}");
     }
     assert!(runs_binary(&m1, "package/trireme"));
 }

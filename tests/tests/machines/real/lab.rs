@@ -1,4 +1,4 @@
-//! Machines in one subnet. Each has its own network, processes, host name, and the folders that Trireme writes to.
+//! Machines in one subnet. Each has its own network, processes, host name, and the directories that Trireme writes to.
 
 use std::{
     fs,
@@ -17,7 +17,7 @@ use trireme_tests::{
 const BOOT: &str = include_str!("boot.sh");
 
 pub struct Lab {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     has_systemd: bool,
     _lock: Flock<fs::File>,
 }
@@ -27,9 +27,9 @@ impl Lab {
     pub fn enter() -> Lab {
         let lock = lock_network();
         isolated_network::enter();
-        let lab = Lab { folder: tempfile::tempdir().unwrap(), has_systemd: false, _lock: lock };
+        let lab = Lab { dir: tempfile::tempdir().unwrap(), has_systemd: false, _lock: lock };
         // A disk of their own, so that the nodes evict nothing because this machine's is full.
-        configure(&format!("mount -t tmpfs -o size=20g tmpfs {}", lab.folder.path().display()));
+        configure(&format!("mount -t tmpfs -o size=20g tmpfs {}", lab.dir.path().display()));
         fs::create_dir(lab.path("package")).unwrap();
         // Machines copy, send and hash the binary, and symbols are much of a development build.
         succeeds(Command::new("strip").arg("-o").arg(lab.path("package/trireme")).arg(binary()));
@@ -43,9 +43,9 @@ impl Lab {
         lab
     }
 
-    /// All machines see these files, and run their commands in this folder.
+    /// All machines see these files, and run their commands in this directory.
     pub fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     /// `m1` is at 192.0.2.11, and so on.
@@ -68,7 +68,7 @@ impl Lab {
 
     fn prepare(&self, mut command: Command, home: &str, script: &str) -> Command {
         let path = format!("/usr/local/bin:{}:{}", self.path("package").display(), std::env::var("PATH").unwrap());
-        command.args(["-ec", &format!("cd {}\n{script}", self.folder.path().display())]).stdin(Stdio::null());
+        command.args(["-ec", &format!("cd {}\n{script}", self.dir.path().display())]).stdin(Stdio::null());
         command.env("PATH", path).env("HOME", self.path(&format!("home/{home}"))).env_remove("KUBECONFIG");
         command
     }
@@ -76,7 +76,7 @@ impl Lab {
 
 impl Drop for Lab {
     fn drop(&mut self) {
-        configure(&format!("umount --lazy {}", self.folder.path().display()));
+        configure(&format!("umount --lazy {}", self.dir.path().display()));
     }
 }
 
@@ -159,9 +159,9 @@ impl Host<'_> {
     /// Returns the one line with which the script fails.
     pub fn refused(&self, script: &str) -> String {
         let Output { status, stderr, stdout } = self.command(script).output().unwrap();
-        let complaint = String::from_utf8_lossy(&stderr).into_owned();
-        assert!(!status.success() && complaint.lines().count() == 1, "{script}: {}{complaint}", String::from_utf8_lossy(&stdout));
-        complaint
+        let problem = String::from_utf8_lossy(&stderr).into_owned();
+        assert!(!status.success() && problem.lines().count() == 1, "{script}: {}{problem}", String::from_utf8_lossy(&stdout));
+        problem
     }
 
     fn print_logs(&self) {

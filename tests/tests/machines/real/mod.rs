@@ -100,7 +100,7 @@ async fn the_guide_gives_a_cluster_that_survives_a_lost_master_an_upgrade_and_a_
     assert!(has_shared_address(&m1));
     writes.during(&lab, || m1.power_off());
     until_prints(&lab, "create namespace after-the-loss -o name", "namespace/after-the-loss").await;
-    assert!(m2.run("trireme status").lines().any(|line| line.contains("m1") && line.contains("no answer")));
+    assert!(m2.run("trireme status").lines().any(|line| line.contains("m1") && line.contains("no response")));
     assert!(m2.refused("trireme recover").contains("has a quorum"));
     m1.power_on();
     m1.run("trireme init --zone a");
@@ -124,7 +124,7 @@ async fn the_guide_gives_a_cluster_that_survives_a_lost_master_an_upgrade_and_a_
     m3.power_off();
     let printed = guide.run(&m2, "trireme recover");
     assert!(printed.contains("May be missing"), "{printed}");
-    until("the API answers", TIMEOUT, || async { try_kubectl(&lab, "get namespaces") }).await;
+    until("the API responds", TIMEOUT, || async { try_kubectl(&lab, "get namespaces") }).await;
     writes.assert_none_is_lost(&lab);
     run_pod(&lab, "after-the-recovery", "m2").await;
     assert!(containers(&lab).contains(&before));

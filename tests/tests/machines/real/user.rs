@@ -73,10 +73,10 @@ impl Writes {
         let object =
             |_| format!("{{apiVersion: v1, kind: ConfigMap, metadata: {{name: w{}}}}}", NEXT.fetch_add(1, Ordering::Relaxed));
         let objects: String = (0..WRITES_PER_CONNECTION).map(object).map(|object| format!("---\n{object}\n")).collect();
-        let answer = try_kubectl(lab, &format!("create --validate=false -o name -f - <<END\n{objects}END"));
-        let (Ok(printed) | Err(printed)) = &answer;
+        let response = try_kubectl(lab, &format!("create --validate=false -o name -f - <<END\n{objects}END"));
+        let (Ok(printed) | Err(printed)) = &response;
         self.acknowledged.extend(printed.lines().filter(|line| line.starts_with("configmap/")).map(str::to_owned));
-        self.failures.extend(answer.err());
+        self.failures.extend(response.err());
     }
 
     /// Writes before, during and after `work`.

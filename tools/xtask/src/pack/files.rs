@@ -50,6 +50,6 @@ pub fn write(path: &Path, text: &str) -> Result<()> {
 }
 
 /// Gives the usual modes, whatever the builder's umask is.
-pub fn open_to_all(folder: &Path) -> Result<()> {
-    process::run(Command::new("chmod").args(["--recursive", "u=rwX,go=rX"]).arg(folder))
+pub fn open_to_all(dir: &Path) -> Result<()> {
+    process::run(Command::new("chmod").args(["--recursive", "u=rwX,go=rX"]).arg(dir))
 }

@@ -25,9 +25,9 @@ pub fn of_libraries(processor: Processor) -> Result<String> {
     Ok(document)
 }
 
-/// The licences of a crate, and those of the C libraries in its folders.
-fn texts(folder: &Path) -> Result<Vec<String>> {
+/// The licences of a crate, and those of the C libraries in its directories.
+fn texts(dir: &Path) -> Result<Vec<String>> {
     let named = ["(", "-iname", "licen[cs]e*", "-o", "-iname", "copying*", "-o", "-iname", "notice*", ")"];
-    let found = process::output(Command::new("find").arg(folder).args(["-maxdepth", "3", "-type", "f"]).args(named))?;
+    let found = process::output(Command::new("find").arg(dir).args(["-maxdepth", "3", "-type", "f"]).args(named))?;
     found.lines().map(|path| Ok(String::from_utf8_lossy(&fs::read(path)?).into_owned())).collect()
 }

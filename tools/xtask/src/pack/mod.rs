@@ -27,8 +27,8 @@ pub struct PackArgs {
     pub processor: Processor,
     /// The binary for that processor.
     pub binary: PathBuf,
-    /// The folder for the packages.
-    pub folder: PathBuf,
+    /// The directory for the packages.
+    pub dir: PathBuf,
 }
 
 /// Writes the three packages, and prints their paths.
@@ -36,8 +36,8 @@ pub struct PackArgs {
 /// # Errors
 /// When the binary does not run, or a package cannot be made.
 pub fn run(args: &PackArgs) -> Result<()> {
-    let folder = std::path::absolute(&args.folder)?;
-    let scratch = folder.join("unfinished");
+    let dir = std::path::absolute(&args.dir)?;
+    let scratch = dir.join("unfinished");
     if scratch.exists() {
         fs::remove_dir_all(&scratch).with_context(|| format!("cannot delete {}", scratch.display()))?;
     }
@@ -45,7 +45,7 @@ pub fn run(args: &PackArgs) -> Result<()> {
     files::gather(&Toolchain::provide()?, args.processor, &args.binary, &root.join("usr"))?;
     // In this order: the .deb changes the tree.
     for package in [tarball(args.processor, &root)?, rpm(args.processor, &root)?, deb(args.processor, &root)?] {
-        let finished = folder.join(&package);
+        let finished = dir.join(&package);
         fs::rename(scratch.join(&package), &finished).with_context(|| format!("cannot write {}", finished.display()))?;
         println!("{}: {} MB", finished.display(), fs::metadata(&finished)?.len() / 1_000_000);
     }
@@ -55,7 +55,7 @@ pub fn run(args: &PackArgs) -> Result<()> {
 /// Has `bin` and `share`, to unpack into `/usr/local`. Like the other two, it is written beside `root`, and its name is returned.
 fn tarball(processor: Processor, root: &Path) -> Result<String> {
     let name = format!("trireme-{VERSION}-linux-{}.tar.gz", processor.debian_name());
-    // Without entries for folders, whose owners and modes tar would give to those of the machine.
+    // Without entries for directories, whose owners and modes tar would give to those of the machine.
     let listed = process::output(Command::new("find").args(["bin", "share", "-type", "f"]).current_dir(root.join("usr")))?;
     let mut tar = Command::new("tar");
     tar.args(["--create", "--gzip", "--owner=0", "--group=0", "--file"]).arg(root.with_file_name(&name));
@@ -82,7 +82,7 @@ fn rpm(processor: Processor, root: &Path) -> Result<String> {
 
 fn deb(processor: Processor, root: &Path) -> Result<String> {
     let name = format!("trireme_{VERSION}_{}.deb", processor.debian_name());
-    // Debian's zsh looks in another folder than everybody else's.
+    // Debian's zsh looks in another directory than everybody else's.
     fs::rename(root.join("usr/share/zsh/site-functions"), root.join("usr/share/zsh/vendor-completions"))?;
     let usage = process::output(Command::new("du").args(["--summarize", "--block-size=1K"]).arg(root))?;
     let control = CONTROL.replace("@VERSION@", VERSION).replace("@PROCESSOR@", processor.debian_name());

@@ -24,7 +24,7 @@ const UNITS: usize = 6;
 /// The memory that the compiler needs for one unit, rounded up.
 const UNIT_MEMORY_KIB: u64 = 2_500 * 1024;
 
-/// The folders of the crates with the C and C++ sources.
+/// The directories of the crates with the C and C++ sources.
 pub struct Sources {
     pub librocksdb_sys: PathBuf,
     pub lz4_sys: PathBuf,
@@ -65,30 +65,30 @@ pub fn method() -> String {
     format!("{UNITS} {}", FLAGS.join(" "))
 }
 
-/// Compiles everything in `build_folder` and returns the archive's path. `extra_flags` come last, so that they override ours.
+/// Compiles everything in `build_dir` and returns the archive's path. `extra_flags` come last, so that they override ours.
 ///
 /// # Errors
-/// When a source is missing, the compiler refuses one, or the folder cannot be written.
-pub fn compile(sources: &Sources, build_folder: &Path, compiler: &Path, extra_flags: &[&str]) -> Result<PathBuf> {
-    fs::create_dir_all(build_folder).with_context(|| format!("cannot create {}", build_folder.display()))?;
+/// When a source is missing, the compiler refuses one, or the directory cannot be written.
+pub fn compile(sources: &Sources, build_dir: &Path, compiler: &Path, extra_flags: &[&str]) -> Result<PathBuf> {
+    fs::create_dir_all(build_dir).with_context(|| format!("cannot create {}", build_dir.display()))?;
     let list = sources.librocksdb_sys.join("rocksdb_lib_sources.txt");
     let list = fs::read_to_string(&list).with_context(|| format!("cannot read {}", list.display()))?;
     let units = units(&listed_files(&sources.librocksdb_sys, &list)?);
 
-    let objects: Vec<PathBuf> = (0..units.len()).map(|number| build_folder.join(format!("unit-{number:02}.o"))).collect();
+    let objects: Vec<PathBuf> = (0..units.len()).map(|number| build_dir.join(format!("unit-{number:02}.o"))).collect();
     let compile_unit = |number: usize| -> Result<()> {
-        let source = build_folder.join(format!("unit-{number:02}.cc"));
+        let source = build_dir.join(format!("unit-{number:02}.cc"));
         fs::write(&source, &units[number]).with_context(|| format!("cannot write {}", source.display()))?;
         let mut command = Command::new(compiler);
         command.args(FLAGS).args(extra_flags);
-        for folder in include_folders(sources) {
-            command.arg("-I").arg(folder);
+        for dir in include_dirs(sources) {
+            command.arg("-I").arg(dir);
         }
         process::run(command.arg("-c").arg(&source).arg("-o").arg(&objects[number]))
     };
     for_each_in_parallel(units.len(), threads(), compile_unit)?;
 
-    let archive = build_folder.join("librocksdb.a");
+    let archive = build_dir.join("librocksdb.a");
     process::run(Command::new("ar").arg("crs").arg(&archive).args(&objects))?;
     Ok(archive)
 }
@@ -128,7 +128,7 @@ fn threads() -> usize {
     processors.min(fitting).clamp(1, UNITS)
 }
 
-fn include_folders(sources: &Sources) -> [PathBuf; 5] {
+fn include_dirs(sources: &Sources) -> [PathBuf; 5] {
     let rocksdb = sources.librocksdb_sys.join("rocksdb");
     [
         rocksdb.join("include"),
@@ -184,15 +184,15 @@ mod tests {
 
     #[test]
     fn empty_lines_in_the_list_are_ignored_and_a_missing_file_is_an_error() {
-        let folder = std::env::temp_dir().join(format!("trireme-xtask-units-{}", std::process::id()));
-        fs::create_dir_all(folder.join("rocksdb/db")).unwrap();
-        fs::write(folder.join("rocksdb/db/a.cc"), "abc").unwrap();
-        fs::write(folder.join("build_version.cc"), "").unwrap();
-        let files = listed_files(&folder, "db/a.cc\nutil/build_version.cc\n\n").unwrap();
+        let dir = std::env::temp_dir().join(format!("trireme-xtask-units-{}", std::process::id()));
+        fs::create_dir_all(dir.join("rocksdb/db")).unwrap();
+        fs::write(dir.join("rocksdb/db/a.cc"), "abc").unwrap();
+        fs::write(dir.join("build_version.cc"), "").unwrap();
+        let files = listed_files(&dir, "db/a.cc\nutil/build_version.cc\n\n").unwrap();
         assert_eq!(files, [("db/a.cc", 3), ("build_version.cc", 0)]);
-        let error = listed_files(&folder, "db/b.cc\n").unwrap_err();
+        let error = listed_files(&dir, "db/b.cc\n").unwrap_err();
         assert!(error.to_string().contains("rocksdb/db/b.cc"), "{error}");
-        fs::remove_dir_all(&folder).unwrap();
+        fs::remove_dir_all(&dir).unwrap();
     }
 
     #[test]

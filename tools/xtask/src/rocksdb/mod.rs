@@ -1,7 +1,7 @@
-//! The cache for RocksDB's archive. It is compiled once for a machine, and every clone and every target folder uses it.
+//! The cache for RocksDB's archive. It is compiled once for a machine, and every clone and every target directory uses it.
 //!
 //! `librocksdb-sys` uses an existing archive in `ROCKSDB_LIB_DIR` instead of compiling. This task makes that archive
-//! (`compile.rs`) in a folder whose name depends on the sources, the compiler and the flags.
+//! (`compile.rs`) in a directory whose name depends on the sources, the compiler and the flags.
 
 mod compile;
 
@@ -27,9 +27,9 @@ const INSTRUCTIONS: [(&str, &str); 1] = [("x86_64-", "-msse4.2 -mpclmul")];
 
 #[derive(Debug, Args)]
 pub struct RocksdbArgs {
-    /// Print the folder of the archive, but do not compile it.
+    /// Print the directory of the archive, but do not compile it.
     #[arg(long)]
-    pub print_folder: bool,
+    pub print_dir: bool,
 }
 
 /// Everything that determines the content of the archive.
@@ -46,33 +46,33 @@ struct Recipe {
     flags: String,
 }
 
-/// Compiles the archive unless it exists, and prints its folder.
+/// Compiles the archive unless it exists, and prints its directory.
 ///
 /// # Errors
-/// When there is no C++ compiler, RocksDB does not compile, or the cache folder cannot be written.
+/// When there is no C++ compiler, RocksDB does not compile, or the cache directory cannot be written.
 pub fn run(args: &RocksdbArgs) -> Result<()> {
     let target = workspace::host_triple()?;
     let compiler = PathBuf::from(std::env::var_os("CXX").unwrap_or_else(|| "c++".into()));
-    let folder = if args.print_folder { locate(&target, &compiler)?.0 } else { provide(&target, &compiler)? };
-    println!("{}", folder.display());
+    let dir = if args.print_dir { locate(&target, &compiler)?.0 } else { provide(&target, &compiler)? };
+    println!("{}", dir.display());
     Ok(())
 }
 
-/// The folder of the archive that this compiler makes for this target triple. Compiles the archive unless it exists.
+/// The directory of the archive that this compiler makes for this target triple. Compiles the archive unless it exists.
 ///
 /// # Errors
 /// As for [`run`].
 pub fn provide(target: &str, compiler: &Path) -> Result<PathBuf> {
-    let (folder, metadata) = locate(target, compiler)?;
-    ensure_archive(&folder, &metadata, target, compiler)?;
-    Ok(folder)
+    let (dir, metadata) = locate(target, compiler)?;
+    ensure_archive(&dir, &metadata, target, compiler)?;
+    Ok(dir)
 }
 
-/// The folder of an archive, and the output of `cargo metadata`, which names the sources.
+/// The directory of an archive, and the output of `cargo metadata`, which names the sources.
 fn locate(target: &str, compiler: &Path) -> Result<(PathBuf, Value)> {
     let metadata = workspace::metadata(&["--filter-platform", target])?;
-    let folder = workspace::cache()?.join("rocksdb").join(recipe(&metadata, target, compiler)?.key());
-    Ok((folder, metadata))
+    let dir = workspace::cache()?.join("rocksdb").join(recipe(&metadata, target, compiler)?.key());
+    Ok((dir, metadata))
 }
 
 fn recipe(metadata: &Value, target: &str, compiler: &Path) -> Result<Recipe> {
@@ -95,16 +95,15 @@ fn find_package<'a>(metadata: &'a Value, name: &str) -> Result<&'a Value> {
     packages.find(|package| package["name"] == name).with_context(|| format!("no crate of the workspace uses {name}"))
 }
 
-/// The folder into which cargo has unpacked a package.
-fn package_folder(metadata: &Value, name: &str) -> Result<PathBuf> {
+/// The directory into which cargo has unpacked a package.
+fn package_dir(metadata: &Value, name: &str) -> Result<PathBuf> {
     let manifest = find_package(metadata, name)?["manifest_path"].as_str().map(Path::new);
-    let folder =
-        manifest.and_then(Path::parent).with_context(|| format!("cargo metadata does not contain the path of {name}"))?;
-    Ok(folder.to_owned())
+    let dir = manifest.and_then(Path::parent).with_context(|| format!("cargo metadata does not contain the path of {name}"))?;
+    Ok(dir.to_owned())
 }
 
 impl Recipe {
-    /// A folder name. Different recipes have different names.
+    /// A directory name. Different recipes have different names.
     fn key(&self) -> String {
         let text = [&self.version, &self.method, &self.compiler, &self.target, &self.flags].map(String::as_str).join("\0");
         format!("{}-{:016x}", self.version.replace('+', "-"), fnv1a(text.as_bytes()))
@@ -117,33 +116,30 @@ fn fnv1a(bytes: &[u8]) -> u64 {
 }
 
 /// Compiles the archive unless it exists. Other processes wait for the one that compiles.
-fn ensure_archive(folder: &Path, metadata: &Value, target: &str, compiler: &Path) -> Result<()> {
-    let archive = folder.join(ARCHIVE);
+fn ensure_archive(dir: &Path, metadata: &Value, target: &str, compiler: &Path) -> Result<()> {
+    let archive = dir.join(ARCHIVE);
     if archive.is_file() {
         return Ok(());
     }
-    fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
-    let lock = File::create(folder.join("lock")).with_context(|| format!("cannot write in {}", folder.display()))?;
-    lock.lock().with_context(|| format!("cannot lock {}", folder.display()))?;
+    fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    let lock = File::create(dir.join("lock")).with_context(|| format!("cannot write in {}", dir.display()))?;
+    lock.lock().with_context(|| format!("cannot lock {}", dir.display()))?;
     if archive.is_file() {
         return Ok(());
     }
-    eprintln!(
-        "Compiling RocksDB, once for this machine: about 4 minutes on two cores. The archive goes to {}.",
-        folder.display()
-    );
+    eprintln!("Compiling RocksDB, once for this machine: about 4 minutes on two cores. The archive goes to {}.", dir.display());
     let sources = compile::Sources {
-        librocksdb_sys: package_folder(metadata, PACKAGE)?,
-        lz4_sys: package_folder(metadata, "lz4-sys")?,
-        zstd_sys: package_folder(metadata, "zstd-sys")?,
+        librocksdb_sys: package_dir(metadata, PACKAGE)?,
+        lz4_sys: package_dir(metadata, "lz4-sys")?,
+        zstd_sys: package_dir(metadata, "zstd-sys")?,
     };
-    let build_folder = folder.join("build");
+    let build_dir = dir.join("build");
     let flags = cxx_flags(target);
     let flags: Vec<&str> = flags.split_whitespace().collect();
-    let built = compile::compile(&sources, &build_folder, compiler, &flags).context("RocksDB does not compile")?;
+    let built = compile::compile(&sources, &build_dir, compiler, &flags).context("RocksDB does not compile")?;
     // The archive gets its final name only when it is complete.
     fs::rename(&built, &archive).with_context(|| format!("cannot move {} to {}", built.display(), archive.display()))?;
-    fs::remove_dir_all(&build_folder).with_context(|| format!("cannot delete {}", build_folder.display()))
+    fs::remove_dir_all(&build_dir).with_context(|| format!("cannot delete {}", build_dir.display()))
 }
 
 #[cfg(test)]
@@ -193,17 +189,17 @@ mod tests {
             {"name": PACKAGE, "version": "0.19.0+11.8.1", "manifest_path": "/crates/librocksdb-sys/Cargo.toml"},
         ]});
         assert_eq!(find_package(&metadata, PACKAGE).unwrap()["version"], "0.19.0+11.8.1");
-        assert_eq!(package_folder(&metadata, "zstd-sys").unwrap(), Path::new("/crates/zstd-sys-1"));
+        assert_eq!(package_dir(&metadata, "zstd-sys").unwrap(), Path::new("/crates/zstd-sys-1"));
         assert!(find_package(&metadata, "lz4-sys").is_err());
     }
 
     #[test]
     fn an_existing_archive_is_not_compiled_again() {
-        let folder = std::env::temp_dir().join(format!("trireme-xtask-rocksdb-{}", std::process::id()));
-        fs::create_dir_all(&folder).unwrap();
-        fs::write(folder.join(ARCHIVE), "existing").unwrap();
-        ensure_archive(&folder, &Value::Null, "x86_64-unknown-linux-gnu", Path::new("false")).unwrap();
-        assert_eq!(fs::read_to_string(folder.join(ARCHIVE)).unwrap(), "existing");
-        fs::remove_dir_all(&folder).unwrap();
+        let dir = std::env::temp_dir().join(format!("trireme-xtask-rocksdb-{}", std::process::id()));
+        fs::create_dir_all(&dir).unwrap();
+        fs::write(dir.join(ARCHIVE), "existing").unwrap();
+        ensure_archive(&dir, &Value::Null, "x86_64-unknown-linux-gnu", Path::new("false")).unwrap();
+        assert_eq!(fs::read_to_string(dir.join(ARCHIVE)).unwrap(), "existing");
+        fs::remove_dir_all(&dir).unwrap();
     }
 }

@@ -1,4 +1,4 @@
-//! The kinds of the core group that belong to no other folder.
+//! The kinds of the core group that belong to no other directory.
 
 mod config_data;
 mod event;

@@ -1,4 +1,4 @@
-//! A definition in a group of the Kubernetes project must say whether the project has approved it (KEP-2337).
+//! A CRD in a group of the Kubernetes project must say whether the project has approved it (KEP-2337).
 
 use serde_json::Value;
 use trireme_cel::formats::is_uri;
@@ -17,12 +17,12 @@ pub enum Approval {
 }
 
 /// Also returns an explanation. `None` for other groups.
-pub fn of(definition: &Value) -> Option<(Approval, String)> {
-    let group = format!(".{}", definition.at("spec.group").text());
+pub fn of(crd: &Value) -> Option<(Approval, String)> {
+    let group = format!(".{}", crd.at("spec.group").text());
     let needed = format!("protected groups must have approval annotation {ANNOTATION:?}");
     let see = "see https://github.com/kubernetes/enhancements/pull/1111";
     let has_host = |url: &str| url.split_once("://").is_some_and(|(_, rest)| rest.starts_with(|letter| letter != '/'));
-    Some(match definition.at("metadata.annotations")[ANNOTATION].text() {
+    Some(match crd.at("metadata.annotations")[ANNOTATION].text() {
         _ if !group.ends_with(".k8s.io") && !group.ends_with(".kubernetes.io") => return None,
         "" => (Approval::Missing, format!("{needed}, {see}")),
         text if text.starts_with("unapproved") => (Approval::Unapproved, format!("not approved: {text:?}")),
@@ -31,9 +31,9 @@ pub fn of(definition: &Value) -> Option<(Approval, String)> {
     })
 }
 
-pub fn validate(definition: &Field) {
-    let annotation = definition.at("metadata.annotations").key(ANNOTATION);
-    match of(definition) {
+pub fn validate(crd: &Field) {
+    let annotation = crd.at("metadata.annotations").key(ANNOTATION);
+    match of(crd) {
         Some((Approval::Missing, why)) => annotation.missing(why),
         Some((Approval::Invalid, why)) => annotation.invalid(why),
         _ => {}

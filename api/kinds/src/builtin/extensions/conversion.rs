@@ -28,7 +28,7 @@ pub fn validate(spec: &Field, old: Option<&Value>) {
     } else {
         config.webhook_client_config();
     }
-    // A new definition can have a placeholder, which a certificate manager replaces.
+    // A new CRD can have a placeholder, which a certificate manager replaces.
     if old.is_some_and(|old| is_established(old) && !has_invalid_bundle(&old["spec"])) && has_invalid_bundle(spec) {
         config.at("caBundle").invalid("unable to load root certificates: unable to parse bytes as PEM block");
     }

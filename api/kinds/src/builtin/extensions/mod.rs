@@ -2,8 +2,8 @@
 
 mod approval;
 mod conversion;
+mod crd;
 mod defaults;
-mod definition;
 mod keywords;
 mod rules;
 mod schema;
@@ -14,5 +14,5 @@ mod versions;
 use crate::kind::Kind;
 
 pub(super) fn kinds() -> Vec<Kind> {
-    vec![definition::kind()]
+    vec![crd::kind()]
 }

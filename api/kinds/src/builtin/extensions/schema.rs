@@ -21,7 +21,7 @@ const ALLOWED_WITH_STATUS: &str = "Description Type Format Title Maximum Exclusi
 
 /// What follows from the way to a schema.
 #[derive(Clone, Copy, Default)]
-struct Place<'a> {
+struct SchemaPosition<'a> {
     is_root: bool,
     /// Whether this is in the `apiVersion`, `kind` or `metadata` of a resource.
     is_implicit: bool,
@@ -47,7 +47,7 @@ pub fn validate(root: &Field, versions: &[Value]) {
     let is_sound =
         is_supported && root.passes(|| structural::validate(root)) && root.passes(|| defaults::validate(root, &compiled));
     let mut costs = is_sound.then(Costs::default);
-    walk(root, Some(&compiled), Place { is_root: true, cardinality: Some(1), ..Place::default() }, &mut costs);
+    walk(root, Some(&compiled), SchemaPosition { is_root: true, cardinality: Some(1), ..SchemaPosition::default() }, &mut costs);
     // Each of the other unsupported keywords has an error of its own.
     if !is_supported && root.error_count() == errors_before {
         root.invalid_value("", "OpenAPIV3Schema 'schema' is not supported");
@@ -76,7 +76,7 @@ fn validate_root_with_status(root: &Field) {
 }
 
 /// Returns whether the keywords here and below are valid. Without `costs`, rules are not compiled.
-fn walk(source: &Field, compiled: Option<&Schema>, place: Place, costs: &mut Option<Costs>) -> bool {
+fn walk(source: &Field, compiled: Option<&Schema>, place: SchemaPosition, costs: &mut Option<Costs>) -> bool {
     if !source.is_object() {
         return true;
     }
@@ -98,22 +98,22 @@ fn walk(source: &Field, compiled: Option<&Schema>, place: Place, costs: &mut Opt
     is_valid
 }
 
-fn walk_children(source: &Field, compiled: Option<&Schema>, place: Place, costs: &mut Option<Costs>) -> bool {
+fn walk_children(source: &Field, compiled: Option<&Schema>, place: SchemaPosition, costs: &mut Option<Costs>) -> bool {
     let count = match source["type"].text() {
         "array" => source["maxItems"].as_u64(),
         "object" if source.has("additionalProperties") => source["maxProperties"].as_u64(),
         _ => Some(1),
     };
     let cardinality = place.cardinality.zip(count).map(|(outer, count)| outer.saturating_mul(count));
-    let below = Place { is_root: false, cardinality, ..place };
+    let below = SchemaPosition { is_root: false, cardinality, ..place };
 
     let why = place.is_implicit.then_some("inside additionalProperties applying to object metadata");
     let entries = compiled.and_then(|schema| schema.entries.as_deref());
-    let mut is_valid = walk(&source.at("additionalProperties"), entries, Place { forbids_default: why, ..below }, costs);
+    let mut is_valid = walk(&source.at("additionalProperties"), entries, SchemaPosition { forbids_default: why, ..below }, costs);
     for (name, property) in source.at("properties").each_entry() {
         let is_implicit = place.is_implicit || (place.is_root || source[EMBEDDED].flag()) && IMPLICIT_FIELDS.contains(&name);
         let why = (place.is_root && is_implicit).then(|| format!("in top-level {name}"));
-        let below = Place { is_implicit, forbids_default: why.as_deref().or(place.forbids_default), ..below };
+        let below = SchemaPosition { is_implicit, forbids_default: why.as_deref().or(place.forbids_default), ..below };
         is_valid &= walk(&property, compiled.and_then(|schema| schema.property(name)), below, costs);
     }
     for alternative in alternatives(source) {
@@ -121,5 +121,10 @@ fn walk_children(source: &Field, compiled: Option<&Schema>, place: Place, costs:
     }
     let uncorrelated = place.uncorrelated.or((source[LIST_TYPE] != "map").then_some(source));
     is_valid
-        & walk(&source.at("items"), compiled.and_then(|schema| schema.items.as_deref()), Place { uncorrelated, ..below }, costs)
+        & walk(
+            &source.at("items"),
+            compiled.and_then(|schema| schema.items.as_deref()),
+            SchemaPosition { uncorrelated, ..below },
+            costs,
+        )
 }

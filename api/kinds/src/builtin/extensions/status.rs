@@ -1,4 +1,4 @@
-//! The status of a definition: which of its names are free in its group, whether it is served, and whether it is being deleted.
+//! The status of a CRD: which of its names are free in its group, whether it is served, and whether it is being deleted.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -15,17 +15,17 @@ use super::{
 };
 use crate::{conditions::set_condition, custom::is_established};
 
-/// Keeps a definition until its objects are gone.
+/// Keeps a CRD until its objects are gone.
 const CLEANUP_FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
 const CLEANING_UP: &str = "InstanceDeletionInProgress";
 
-/// The names in each of the two lists must differ from those of the other definitions. Each has the reason for its conflict.
+/// The names in each of the two lists must differ from those of the other CRDs. Each has the reason for its conflict.
 const NAMES: [&[(&str, &str)]; 2] = [
     &[("plural", "PluralConflict"), ("singular", "SingularConflict"), ("shortNames", "ShortNamesConflict")],
     &[("kind", "KindConflict"), ("listKind", "ListKindConflict")],
 ];
 
-/// The parts of a stored definition that this module reads. The schemas and other annotations can be large.
+/// The parts of a stored CRD that this module reads. The schemas and other annotations can be large.
 pub fn summary(json: &[u8]) -> Value {
     let metadata = ["metadata.name", "metadata.uid", "metadata.annotations", "metadata.deletionTimestamp", "metadata.finalizers"];
     let projection = Projection::new(metadata.into_iter().chain(["spec.group", "spec.names", "spec.conversion", "status"]));
@@ -36,58 +36,57 @@ pub fn summary(json: &[u8]) -> Value {
     summary
 }
 
-pub(super) fn begin_deletion(definition: &mut Value, now: Timestamp) {
+pub(super) fn begin_deletion(crd: &mut Value, now: Timestamp) {
     // With the time set here, the generation stays. So watches go on, and see the objects being deleted.
-    definition.set("metadata.deletionTimestamp", time_text(now));
-    if !definition.at("metadata.finalizers").texts().any(|name| name == CLEANUP_FINALIZER) {
-        definition.push("metadata.finalizers", CLEANUP_FINALIZER);
+    crd.set("metadata.deletionTimestamp", time_text(now));
+    if !crd.at("metadata.finalizers").texts().any(|name| name == CLEANUP_FINALIZER) {
+        crd.push("metadata.finalizers", CLEANUP_FINALIZER);
     }
     let message = "CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon";
-    set_condition(definition, "Terminating", ["True", "InstanceDeletionPending", message], now);
+    set_condition(crd, "Terminating", ["True", "InstanceDeletionPending", message], now);
 }
 
-/// Whether the objects of a definition must be deleted now. That waits for [`update`], because a client may have removed the
+/// Whether the objects of a CRD must be deleted now. That waits for [`update`], because a client may have removed the
 /// condition `Established`, which hides the objects.
-pub fn is_cleaning_up(definition: &Value) -> bool {
-    needs_cleanup(definition) && definition.at("status.conditions").items().iter().any(|found| found["reason"] == CLEANING_UP)
+pub fn is_cleaning_up(crd: &Value) -> bool {
+    needs_cleanup(crd) && crd.at("status.conditions").items().iter().any(|found| found["reason"] == CLEANING_UP)
 }
 
-fn needs_cleanup(definition: &Value) -> bool {
-    definition.has("metadata.deletionTimestamp")
-        && definition.at("metadata.finalizers").texts().any(|name| name == CLEANUP_FINALIZER)
+fn needs_cleanup(crd: &Value) -> bool {
+    crd.has("metadata.deletionTimestamp") && crd.at("metadata.finalizers").texts().any(|name| name == CLEANUP_FINALIZER)
 }
 
-/// Releases a definition that has no objects left.
-pub fn finish_cleanup(definition: &mut Value, now: Timestamp) {
-    set_condition(definition, "Terminating", ["False", "InstanceDeletionCompleted", "removed all instances"], now);
-    if let Some(Value::Array(finalizers)) = definition.at_mut("metadata.finalizers") {
+/// Releases a CRD that has no objects left.
+pub fn finish_cleanup(crd: &mut Value, now: Timestamp) {
+    set_condition(crd, "Terminating", ["False", "InstanceDeletionCompleted", "removed all instances"], now);
+    if let Some(Value::Array(finalizers)) = crd.at_mut("metadata.finalizers") {
         finalizers.retain(|name| name != CLEANUP_FINALIZER);
     }
 }
 
-/// Brings the status up to date. `group` has the definitions of the same group, and may include this one.
-pub fn update(definition: &mut Value, group: &[Arc<Value>], now: Timestamp) {
-    let conflict = accept_names(definition, group);
+/// Brings the status up to date. `group` has the CRDs of the same group, and may include this one.
+pub fn update(crd: &mut Value, group: &[Arc<Value>], now: Timestamp) {
+    let conflict = accept_names(crd, group);
     let accepted =
         conflict.as_ref().map_or(["True", "NoConflicts", "no conflicts found"], |(reason, why)| ["False", reason, why]);
-    set_condition(definition, "NamesAccepted", accepted, now);
-    if !is_established(definition) {
+    set_condition(crd, "NamesAccepted", accepted, now);
+    if !is_established(crd) {
         let established = match conflict {
             Some(_) => ["False", "NotAccepted", "not all names are accepted"],
-            None if has_invalid_bundle(&definition["spec"]) => {
+            None if has_invalid_bundle(&crd["spec"]) => {
                 ["False", "InvalidCABundle", "The conversion webhook CABundle is invalid"]
             }
             None => ["True", "InitialNamesAccepted", "the initial names have been accepted"],
         };
-        set_condition(definition, "Established", established, now);
+        set_condition(crd, "Established", established, now);
     }
-    if let Some((state, message)) = approval::of(definition) {
+    if let Some((state, message)) = approval::of(crd) {
         let status = if state == Approval::Approved { "True" } else { "False" };
         let reason = format!("{state:?}Annotation");
-        set_condition(definition, "KubernetesAPIApprovalPolicyConformant", [status, &reason, &message], now);
+        set_condition(crd, "KubernetesAPIApprovalPolicyConformant", [status, &reason, &message], now);
     }
-    if needs_cleanup(definition) {
-        set_condition(definition, "Terminating", ["True", CLEANING_UP, "CustomResource deletion is in progress"], now);
+    if needs_cleanup(crd) {
+        set_condition(crd, "Terminating", ["True", CLEANING_UP, "CustomResource deletion is in progress"], now);
     }
 }
 
@@ -104,15 +103,15 @@ fn each_name(names: &Value) -> impl Iterator<Item = &str> {
 }
 
 /// Accepts the names that are free. Returns the reason and the message of the last conflict.
-fn accept_names(definition: &mut Value, group: &[Arc<Value>]) -> Option<(&'static str, String)> {
-    let wanted = definition.at("spec.names").clone();
+fn accept_names(crd: &mut Value, group: &[Arc<Value>]) -> Option<(&'static str, String)> {
+    let wanted = crd.at("spec.names").clone();
     let mut conflict = None;
-    if wanted == *definition.at("status.acceptedNames") {
+    if wanted == *crd.at("status.acceptedNames") {
         return None;
     }
-    let others = group.iter().filter(|other| other.at("metadata.name") != definition.at("metadata.name"));
+    let others = group.iter().filter(|other| other.at("metadata.name") != crd.at("metadata.name"));
     let others: Vec<&Value> = others.map(|other| other.at("status.acceptedNames")).collect();
-    let accepted = definition.place("status.acceptedNames");
+    let accepted = crd.place("status.acceptedNames");
     accepted.copy_from(&wanted, "categories");
     for fields in NAMES {
         let taken: HashSet<&str> =

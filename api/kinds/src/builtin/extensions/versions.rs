@@ -1,4 +1,4 @@
-//! Validates the versions of a definition: their names, subresources, columns and selectable fields.
+//! Validates the versions of a CRD: their names, subresources, columns and selectable fields.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -22,10 +22,10 @@ pub fn is_label(name: &str) -> Vec<String> {
     if wrong.is_empty() { wrong } else { vec![wrong.join(",")] }
 }
 
-/// `old` is null for a new definition.
-pub fn validate(definition: &Field, old: &Value) {
-    let (spec, versions) = (definition.at("spec"), definition.at("spec.versions"));
-    let schemas = schemas_of(definition);
+/// `old` is null for a new CRD.
+pub fn validate(crd: &Field, old: &Value) {
+    let (spec, versions) = (crd.at("spec"), crd.at("spec.versions"));
+    let schemas = schemas_of(crd);
     if !versions.max_items(LIST_LIMIT) {
         return;
     }
@@ -33,7 +33,7 @@ pub fn validate(definition: &Field, old: &Value) {
         spec.at("preserveUnknownFields").invalid("must be false in order to use defaults in the schema");
     }
     for format in unknown_formats(&schemas).difference(&unknown_formats(&schemas_of(old))) {
-        definition.warn(format!("unrecognized format {format:?}"));
+        crd.warn(format!("unrecognized format {format:?}"));
     }
     validate_list(&spec);
     // An update of the metadata need not compile everything again.
@@ -42,8 +42,8 @@ pub fn validate(definition: &Field, old: &Value) {
     }
 }
 
-fn schemas_of(definition: &Value) -> Vec<&Value> {
-    definition.at("spec.versions").items().iter().flat_map(|version| all_schemas(version.at(SCHEMA))).collect()
+fn schemas_of(crd: &Value) -> Vec<&Value> {
+    crd.at("spec.versions").items().iter().flat_map(|version| all_schemas(version.at(SCHEMA))).collect()
 }
 
 fn unknown_formats<'a>(schemas: &[&'a Value]) -> BTreeSet<&'a str> {

@@ -96,7 +96,7 @@ pub fn list_semantics(source: &Value) -> ListSemantics {
 }
 
 impl Schema {
-    /// Accepts any JSON. The validation of the definition reports what is wrong with it.
+    /// Accepts any JSON. The validation of the CRD reports what is wrong with it.
     pub fn of_resource(source: &Value) -> Self {
         Self { is_resource: true, ..Self::new(source) }
     }

@@ -72,7 +72,7 @@ impl Event {
         self.request_json = self.request_json.take().or(request_json);
     }
 
-    /// `status` is the answer if that is a `Status`, and null otherwise.
+    /// `status` is the response if that is a `Status`, and null otherwise.
     pub fn set_status(&mut self, code: u16, status: &Value) {
         let mut summary = json!({ "metadata": {}, "code": code });
         for field in ["status", "message", "reason", "details"] {

@@ -131,7 +131,7 @@ impl LogFile {
                 DateTime::strptime(BACKUP_TIME_FORMAT, name.to_str()?.strip_prefix(&before)?.strip_suffix(&after)?).ok()?;
             Some((self.clock.now().duration_since(Offset::UTC.to_timestamp(time).ok()?), entry.path()))
         };
-        let entries = path.parent().and_then(|folder| fs::read_dir(folder).ok());
+        let entries = path.parent().and_then(|dir| fs::read_dir(dir).ok());
         let mut backups: Vec<_> = entries.into_iter().flatten().flatten().filter_map(as_backup).collect();
         backups.sort();
         for (position, (age, backup)) in backups.iter().enumerate() {
@@ -170,41 +170,41 @@ mod tests {
         }
     }
 
-    fn contents(folder: &Path) -> Vec<String> {
+    fn contents(dir: &Path) -> Vec<String> {
         let describe =
             |file: fs::DirEntry| format!("{} {}", file.file_name().display(), fs::read_to_string(file.path()).unwrap());
-        let mut files: Vec<_> = fs::read_dir(folder).expect("a folder").flatten().map(describe).collect();
+        let mut files: Vec<_> = fs::read_dir(dir).expect("a directory").flatten().map(describe).collect();
         files.sort();
         files
     }
 
     #[test]
     fn backups_are_limited_by_age_and_number() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         for name in ["a-2026-03-01T00-00-00.000.log", "a-2026-03-09T00-00-00.000.log", "a-m2-2020-01-01T00-00-00.000.log"] {
-            fs::write(folder.path().join(name), "old").expect("a file");
+            fs::write(dir.path().join(name), "old").expect("a file");
         }
         let settings =
-            AuditLogSettings { path: folder.path().join("a.log"), size_limit_bytes: 4, backups_limit: 2, age_limit_days: 7 };
+            AuditLogSettings { path: dir.path().join("a.log"), size_limit_bytes: 4, backups_limit: 2, age_limit_days: 7 };
         let mut log = LogFile::open(settings, Arc::new(Noon)).expect("a log");
         let foreign = "a-m2-2020-01-01T00-00-00.000.log old";
-        assert_eq!(contents(folder.path()), ["a-2026-03-09T00-00-00.000.log old", foreign, "a.log "]);
+        assert_eq!(contents(dir.path()), ["a-2026-03-09T00-00-00.000.log old", foreign, "a.log "]);
         for line in ["11", "22", "333333", "4"] {
             log.append(line.as_bytes()).expect("it is written");
         }
         let expected = ["a-2026-03-10T12-00-00.000.log 1122", "a-2026-03-10T12-00-00.001.log 333333", foreign, "a.log 4"];
-        assert_eq!(contents(folder.path()), expected);
+        assert_eq!(contents(dir.path()), expected);
     }
 
     #[test]
     fn a_file_is_private_has_one_writer_and_can_be_moved_away() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let settings = AuditLogSettings { path: folder.path().join("a"), ..AuditLogSettings::default() };
+        let dir = tempfile::tempdir().expect("a directory");
+        let settings = AuditLogSettings { path: dir.path().join("a"), ..AuditLogSettings::default() };
         let mut log = LogFile::open(settings.clone(), Arc::new(Noon)).expect("a log");
         assert_eq!(fs::metadata(&settings.path).expect("a file").mode() & 0o777, 0o600);
         assert!(open(&settings.path).is_err_and(|error| error.to_string().contains("another master")));
-        fs::rename(&settings.path, folder.path().join("b")).expect("it is moved");
+        fs::rename(&settings.path, dir.path().join("b")).expect("it is moved");
         log.follow_path().and_then(|()| log.append(b"new")).expect("it is written");
-        assert_eq!(contents(folder.path()), ["a new", "b "]);
+        assert_eq!(contents(dir.path()), ["a new", "b "]);
     }
 }

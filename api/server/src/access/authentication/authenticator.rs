@@ -25,7 +25,7 @@ pub struct Authenticated {
 
 #[async_trait]
 pub trait TokenAuthenticator: Sync {
-    /// The answer for a valid token, if it needs neither a signature check nor waiting.
+    /// The response for a valid token, if it needs neither a signature check nor waiting.
     fn recall(&self, access: &Access, token: &Token<'_>) -> Option<Authenticated>;
 
     /// Runs when no authenticator recalls the token. `None` if the token is of another kind.

@@ -28,7 +28,7 @@ fn take_from_protocols(headers: &mut HeaderMap) -> Result<Option<String>, Malfor
     let others = offered().filter(|protocol| !protocol.is_empty() && !protocol.starts_with(PROTOCOL_PREFIX));
     let others: Vec<u8> = others.flat_map(|protocol| b",".iter().chain(protocol)).skip(1).copied().collect();
     headers.remove(header::SEC_WEBSOCKET_PROTOCOL);
-    // The answer must name one of the offered protocols, and that must not be the token.
+    // The response must name one of the offered protocols, and that must not be the token.
     let others = HeaderValue::from_bytes(&others).ok().filter(|others| !others.is_empty()).ok_or(Malformed)?;
     headers.insert(header::SEC_WEBSOCKET_PROTOCOL, others);
     if !headers.get(header::UPGRADE).is_some_and(|upgrade| upgrade.as_bytes().eq_ignore_ascii_case(b"websocket")) {

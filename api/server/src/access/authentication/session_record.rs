@@ -43,7 +43,7 @@ impl SessionRecord {
 
 #[cfg(test)]
 mod tests {
-    use trireme_transport::certificates::Authority;
+    use trireme_transport::certificates::CertificateAuthority;
 
     use super::*;
 
@@ -52,7 +52,8 @@ mod tests {
         let began: Timestamp = "2030-01-01T00:00:00Z".parse().unwrap();
         for (ca_created_after_seconds, is_valid) in [(-10, true), (10, false)] {
             let directory = tempfile::tempdir().unwrap();
-            let ca = Authority::open(directory.path(), began + SignedDuration::from_secs(ca_created_after_seconds)).unwrap();
+            let ca = CertificateAuthority::open(directory.path(), began + SignedDuration::from_secs(ca_created_after_seconds))
+                .unwrap();
             let record = SessionRecord::decode(br#"["admin","",["system:masters"],{}]"#).unwrap();
             let user = record.into_user(began + SESSION_LIFETIME, &Certificate::parse_all(ca.certificate()).unwrap());
             assert_eq!(user.is_some(), is_valid, "{ca_created_after_seconds}");

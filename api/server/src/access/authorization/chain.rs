@@ -1,4 +1,5 @@
-//! The authorizers in their order: the group `system:masters`, the Node authorizer, RBAC, which decide from the caches, and the webhook.
+//! The authorizers in their order: the group `system:masters`, the Node authorizer, RBAC, which decide from the caches, and the
+//! webhook.
 //!
 //! Invariant: a known user is only refused by caches that have every write which was acknowledged before the request.
 //! Invariant: a role gives no access to a resource later than [`STALE_POLICY_LIMIT`] after it was taken away.
@@ -55,8 +56,8 @@ impl Access {
     pub(super) async fn decide(&self, user: &UserInfo, attributes: &Attributes<'_>) -> Decision {
         match (self.decide_from_caches(user, attributes).await, &self.config.authorization_webhook) {
             (undecided @ Decision::NoOpinion(_), Some(webhook)) => {
-                let answer = Box::pin(webhook::authorize(webhook, user, attributes, self.objects.now())).await;
-                undecided.or_else(|| answer)
+                let response = Box::pin(webhook::authorize(webhook, user, attributes, self.objects.now())).await;
+                undecided.or_else(|| response)
             }
             (decision, _) => decision,
         }

@@ -1,4 +1,4 @@
-//! The answer of an authorizer.
+//! The response of an authorizer.
 
 use trireme_kinds::status::Status;
 

@@ -1,7 +1,7 @@
 //! User impersonation: the `Impersonate-*` headers (`kubectl --as`).
 //!
-//! The verb `impersonate` gives all rights of the other user. Constrained impersonation (KEP-5284) needs two permissions instead:
-//! `impersonate:MODE` for the identity, and `impersonate-on:MODE:VERB` for the request.
+//! The verb `impersonate` gives all permissions of the other user. Constrained impersonation (KEP-5284) needs two permissions
+//! instead: `impersonate:MODE` for the identity, and `impersonate-on:MODE:VERB` for the request.
 
 use http::{HeaderMap, HeaderName};
 use trireme_kinds::{features::Gate, status::Status};

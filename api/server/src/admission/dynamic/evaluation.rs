@@ -1,7 +1,7 @@
 //! Evaluates the expressions of a policy or of match conditions for one request.
 //!
-//! Most are so cheap that they run on the request's own thread. The others start again on the work pool. Evaluation cannot wait, so
-//! it also starts again after the authorizer has answered its questions.
+//! Most are so cheap that they run on the request's own thread. The others start again on the work pool. Evaluation cannot wait,
+//! so it also starts again after the authorizer has answered its questions.
 
 use std::{
     borrow::Cow,
@@ -58,7 +58,7 @@ impl<'a> Inputs<'a> {
     }
 }
 
-type Answers = HashMap<AccessCheck, AccessDecision>;
+type Responses = HashMap<AccessCheck, AccessDecision>;
 
 /// One run of a job.
 struct Run<T> {
@@ -68,10 +68,10 @@ struct Run<T> {
     unanswered: Vec<AccessCheck>,
 }
 
-fn run<T>(inputs: &Inputs<'_>, answers: &Answers, budget_limit: u64, job: impl Fn(&Evaluator<'_>) -> T) -> Run<T> {
+fn run<T>(inputs: &Inputs<'_>, responses: &Responses, budget_limit: u64, job: impl Fn(&Evaluator<'_>) -> T) -> Run<T> {
     let unanswered = RefCell::new(Vec::new());
     let authorize = |check: &AccessCheck| {
-        answers.get(check).cloned().unwrap_or_else(|| {
+        responses.get(check).cloned().unwrap_or_else(|| {
             unanswered.borrow_mut().push(check.clone());
             AccessDecision::default()
         })
@@ -88,16 +88,16 @@ impl Dynamic {
         Job: Fn(&Evaluator<'_>) -> T + Clone + Send + Sync + 'static,
     {
         tokio::task::consume_budget().await;
-        let mut answers = Answers::new();
-        let light = run(&inputs, &answers, LIGHT_BUDGET, &job);
+        let mut responses = Responses::new();
+        let light = run(&inputs, &responses, LIGHT_BUDGET, &job);
         if !light.has_run_out {
             return light.result;
         }
         let inputs = Arc::new(inputs.into_owned(request));
         loop {
             let work = {
-                let (inputs, answers, job) = (inputs.clone(), answers.clone(), job.clone());
-                move || run(&inputs, &answers, u64::MAX, job)
+                let (inputs, responses, job) = (inputs.clone(), responses.clone(), job.clone());
+                move || run(&inputs, &responses, u64::MAX, job)
             };
             let full = self.work_pool.run(CallerClass::of(request.context), work).await;
             if full.unanswered.is_empty() {
@@ -105,7 +105,7 @@ impl Dynamic {
             }
             for check in full.unanswered {
                 let decision = Box::pin(self.decide(&request.context.user, &check)).await;
-                answers.insert(check, decision);
+                responses.insert(check, decision);
             }
         }
     }

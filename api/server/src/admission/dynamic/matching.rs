@@ -71,8 +71,8 @@ impl<'a> Subject<'a> {
         Self { request, old, objects, namespace: OnceLock::new(), other_versions: OnceLock::new() }
     }
 
-    /// The request for a deleted collection has no name. Unlike in Kubernetes, a rule with `resourceNames` still selects its objects.
-    /// Exclusions go by the request's name, so that no policy is laxer than there.
+    /// The request for a deleted collection has no name. Unlike in Kubernetes, a rule with `resourceNames` still selects its
+    /// objects. Exclusions go by the request's name, so that no policy is laxer than there.
     fn object_name(&self) -> &str {
         if self.request.operation == Operation::Delete { metadata::name(self.old) } else { self.request.name }
     }
@@ -96,7 +96,7 @@ impl<'a> Subject<'a> {
             let is_other_version = |other: &&Arc<Resource>| {
                 other.plural == resource.plural
                     && other.api_version != resource.api_version
-                    && other.has_definition_of(resource)
+                    && other.has_crd_of(resource)
                     && (subresource.is_empty() || other.subresource(subresource).is_some())
             };
             groups.into_iter().flat_map(|group| catalogue.registry.of_group(group)).filter(is_other_version).cloned().collect()

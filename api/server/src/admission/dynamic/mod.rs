@@ -22,8 +22,8 @@ mod steps;
 mod validating_policies;
 mod view;
 mod webhook;
-mod webhook_answer;
 mod webhook_calls;
+mod webhook_response;
 
 pub use self::{
     attempts::{Attempts, Interruption},

@@ -28,12 +28,12 @@ struct Compiled {
 
 /// What may match the requests to one resource in one phase.
 #[derive(Default)]
-pub struct Step {
+pub struct PhaseRules {
     pub policies: Vec<BoundPolicy>,
     pub webhooks: Vec<NumberedWebhook>,
 }
 
-impl Step {
+impl PhaseRules {
     pub fn is_empty(&self) -> bool {
         self.policies.is_empty() && self.webhooks.is_empty()
     }
@@ -42,8 +42,8 @@ impl Step {
 pub struct Candidates {
     /// Rises with each change of any rule.
     pub version: u64,
-    pub mutating: Step,
-    pub validating: Step,
+    pub mutating: PhaseRules,
+    pub validating: PhaseRules,
 }
 
 #[derive(Default)]
@@ -146,7 +146,7 @@ impl Compiled {
         }
     }
 
-    fn step(&self, plural: &str) -> Step {
+    fn step(&self, plural: &str) -> PhaseRules {
         let mut by_policy = HashMap::<&str, Vec<Arc<Binding>>>::new();
         for binding in self.bindings.values() {
             by_policy.entry(&binding.policy_name).or_default().push(binding.clone());
@@ -154,7 +154,7 @@ impl Compiled {
         let bind =
             |policy: &Arc<Policy>| Some(BoundPolicy { policy: policy.clone(), bindings: by_policy.remove(&*policy.name)? });
         let webhooks = self.webhooks.values().flatten().cloned().enumerate();
-        Step {
+        PhaseRules {
             policies: self.policies.values().filter(|policy| policy.matcher.concerns(plural)).filter_map(bind).collect(),
             webhooks: webhooks.filter(|(_, webhook)| webhook.matcher.concerns(plural)).collect(),
         }

@@ -20,7 +20,7 @@ use super::{
     state::Dynamic,
     view::View,
     webhook::{NumberedWebhook, Webhook},
-    webhook_answer::{self, WebhookAnswer},
+    webhook_response::{self, WebhookResponse},
 };
 use crate::{
     caller::audit_notes::Level,
@@ -106,7 +106,7 @@ impl Dynamic {
             let failed_open = format!("failed-open.validating.{ANNOTATION_DOMAIN}/round_0_index_{position}");
             calls.push(async move { self.ask(webhook, subject.request, view, &failed_open).await });
         }
-        join_all(calls).await.into_iter().try_for_each(|answer| answer.map(drop))
+        join_all(calls).await.into_iter().try_for_each(|response| response.map(drop))
     }
 
     async fn view_if_matching<'a>(
@@ -140,44 +140,44 @@ impl Dynamic {
         request.attempts.map(|attempts| attempts.before_call()).transpose()?;
         let started = Instant::now();
         let span = tracing::debug_span!("webhook", webhook = webhook.name);
-        let answer = self.exchange(webhook, request, view).instrument(span).await;
-        let result = match &answer {
-            Ok(answer) => answer.refusal.as_ref().map_or(CallResult::Allowed, |refusal| CallResult::Refused(refusal.code)),
+        let response = self.exchange(webhook, request, view).instrument(span).await;
+        let result = match &response {
+            Ok(response) => response.refusal.as_ref().map_or(CallResult::Allowed, |refusal| CallResult::Refused(refusal.code)),
             Err(_) => CallResult::Failed,
         };
         self.metrics.observe_call(webhook, request.operation, result, started.elapsed());
         let audit = &request.context.audit;
-        let answer = match answer.inspect_err(|why| webhook.log_failure(why)) {
-            Ok(answer) => answer,
+        let response = match response.inspect_err(|why| webhook.log_failure(why)) {
+            Ok(response) => response,
             Err(_) if webhook.ignores_failures => {
                 audit.annotate(failed_open, &webhook.name);
                 return Ok(None);
             }
             Err(why) => return Err(Status::internal_error(format!("failed calling webhook {:?}: {why}", webhook.name))),
         };
-        for (key, value) in answer.audit_annotations.iter().filter(|_| audit.is_on()) {
+        for (key, value) in response.audit_annotations.iter().filter(|_| audit.is_on()) {
             let key = format!("{}/{key}", webhook.name);
             if names::is_qualified_name(&key).is_empty() {
                 audit.annotate(&key, value);
             }
         }
-        for warning in &answer.warnings {
+        for warning in &response.warnings {
             request.warn(warning);
         }
-        answer.refusal.map_or(Ok(answer.patch), Err)
+        response.refusal.map_or(Ok(response.patch), Err)
     }
 
-    async fn exchange(&self, webhook: &Arc<Webhook>, request: &Request<'_>, view: &View<'_>) -> Result<WebhookAnswer, String> {
+    async fn exchange(&self, webhook: &Arc<Webhook>, request: &Request<'_>, view: &View<'_>) -> Result<WebhookResponse, String> {
         let uid = self.objects.new_uid().to_string();
         let body = review(webhook, &uid, request, view).into();
-        let answer = Box::pin(self.outbound.call_webhook(&webhook.client_config, body, webhook.timeout)).await;
-        let answer = answer.map_err(|error| format!("failed to call webhook: {error}"))?;
-        if answer.len() <= HEAVY_BYTES {
-            return webhook_answer::read(webhook, &uid, &answer);
+        let response = Box::pin(self.outbound.call_webhook(&webhook.client_config, body, webhook.timeout)).await;
+        let response = response.map_err(|error| format!("failed to call webhook: {error}"))?;
+        if response.len() <= HEAVY_BYTES {
+            return webhook_response::read(webhook, &uid, &response);
         }
         let webhook = webhook.clone();
-        // The webhook decides how much work its answer is, so it does not get the threads of a privileged caller.
-        self.work_pool.run(CallerClass::Others, move || webhook_answer::read(&webhook, &uid, &answer)).await
+        // The webhook decides how much work its response is, so it does not get the threads of a privileged caller.
+        self.work_pool.run(CallerClass::Others, move || webhook_response::read(&webhook, &uid, &response)).await
     }
 }
 

@@ -1,4 +1,4 @@
-//! What a node agent may write: the objects of its own node, and of these only the fields that give it no further rights
+//! What a node agent may write: the objects of its own node, and of these only the fields that give it no further permissions
 //! (Kubernetes' NodeRestriction admission plugin). These rules also hold for a node that a role allows more. Before them,
 //! `write/node_scope.rs` refuses the objects of other nodes.
 
@@ -31,7 +31,7 @@ const EXPANSION_FIELDS: &[&str] = &[
     "status.allocatedResourceStatuses",
 ];
 
-/// The annotations in which a node reports on the folder of a provisioned volume.
+/// The annotations in which a node reports on the directory of a provisioned volume.
 const VOLUME_REPORTS: [&str; 2] = ["local.trireme.io/created", "local.trireme.io/emptied"];
 
 pub struct NodeRestriction {

@@ -75,9 +75,9 @@ pub struct ImagePolicy {
 impl ImagePolicy {
     /// The kubeconfig is read with these settings. The files that it names are not watched.
     pub fn load(files: &WatchedFiles, path: &Path) -> Result<WatchedFile<Option<Self>>, FileError> {
-        let folder = path.parent().unwrap_or(path).to_owned();
+        let dir = path.parent().unwrap_or(path).to_owned();
         load_plugin(files, path, "ImagePolicyWebhook", move |PluginFile { image_policy: fields }| {
-            let webhook = KubeconfigWebhook::load(&folder.join(&fields.kube_config_file), &WatchedFiles::default());
+            let webhook = KubeconfigWebhook::load(&dir.join(&fields.kube_config_file), &WatchedFiles::default());
             let mut webhook = webhook.map_err(|error| format!("kubeConfigFile: {error}"))?;
             if fields.retry_backoff > 0 {
                 webhook.first_retry_pause = Duration::from_millis(fields.retry_backoff.into());

@@ -4,6 +4,6 @@ pub mod event_rate;
 pub mod image_policy;
 pub mod namespaces;
 pub mod node_selector;
-pub mod owner_rights;
+pub mod owner_permissions;
 pub mod pods;
 pub mod tolerations;

@@ -36,7 +36,7 @@ impl<'a> CheckedPod<'a> {
         !self.since(25) || self.spec("os.name") != "windows"
     }
 
-    /// In a user namespace, root has no rights on the node.
+    /// In a user namespace, root has no privileges on the node.
     pub fn shares_users(&self) -> bool {
         !self.since(35) || self.spec("hostUsers") != false
     }

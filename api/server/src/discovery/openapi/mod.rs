@@ -18,16 +18,16 @@ use crate::{
 };
 
 const JSON: &str = "application/json";
-/// Old clients ask for `…spec.v2@v1.0+protobuf`. That is no valid media type (RFC 9110 allows no `@` in a token), and kubectl 1.20
-/// fails to parse it. Kubernetes answers with this type in both cases.
+/// Old clients ask for `…spec.v2@v1.0+protobuf`. That is no valid media type (RFC 9110 allows no `@` in a token), and kubectl
+/// 1.20 fails to parse it. Kubernetes answers with this type in both cases.
 const V2_PROTOBUF: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
 /// A year. A document that is requested by its hash never changes.
 const IMMUTABLE: &str = "public, max-age=31536000, immutable";
-const PIECE_BYTES: u64 = 64 * 1024;
+const CHUNK_BYTES: u64 = 64 * 1024;
 
 /// # Errors
 /// 404 for an unknown group or version.
-pub fn answer(discovery: &Discovery, route: &Route, parts: &Parts, query: &Query) -> Result<Response<ResponseBody>, Status> {
+pub fn respond(discovery: &Discovery, route: &Route, parts: &Parts, query: &Query) -> Result<Response<ResponseBody>, Status> {
     let mut documents = discovery.openapi.lock();
     let catalogue = discovery.objects.caches().catalogue();
     documents.update(&catalogue, discovery.api_services.current(), &discovery.version);
@@ -41,7 +41,7 @@ pub fn answer(discovery: &Discovery, route: &Route, parts: &Parts, query: &Query
     let requested_hash = query.non_empty("hash").filter(|_| format == Format::V3Json);
     if requested_hash.is_some_and(|requested| requested != hash) {
         let moved = Response::builder().status(StatusCode::MOVED_PERMANENTLY).header(header::LOCATION, url(path, &hash));
-        // The old hash may become current again, so clients must not remember this answer.
+        // The old hash may become current again, so clients must not remember this response.
         return moved
             .header(header::CACHE_CONTROL, "no-store")
             .body(body::empty())
@@ -80,11 +80,11 @@ fn send(compressed: Bytes, content_type: &'static str, parts: &Parts) -> Respons
     response
 }
 
-/// In pieces, so that a slow client does not hold a copy of the document.
+/// In chunks, so that a slow client does not hold a copy of the document.
 fn decompressed(compressed: Bytes) -> ResponseBody {
     let mut decoder = GzDecoder::new(io::Cursor::new(compressed));
     body::stream(futures::stream::iter(std::iter::from_fn(move || {
-        let mut piece = Vec::new();
-        decoder.by_ref().take(PIECE_BYTES).read_to_end(&mut piece).ok().filter(|length| *length > 0).map(|_| piece.into())
+        let mut chunk = Vec::new();
+        decoder.by_ref().take(CHUNK_BYTES).read_to_end(&mut chunk).ok().filter(|length| *length > 0).map(|_| chunk.into())
     })))
 }

@@ -26,7 +26,7 @@ impl<'a> ConsoleRoute<'a> {
         })
     }
 
-    /// Whether it is needed before a login. The others are for every known user, and each report checks its reader's rights.
+    /// Whether it is needed before a login. The others are for every known user, and each report checks its reader's permissions.
     pub fn is_open(self) -> bool {
         matches!(self, Self::Page(_) | Self::Login)
     }

@@ -17,7 +17,7 @@ use trireme_storage::model::Revision;
 use super::{CachedObject, ResourceCache};
 
 /// The segment of the keys of CustomResourceDefinitions.
-pub const DEFINITIONS: &str = "apiextensions.k8s.io/customresourcedefinitions";
+pub const CRDS: &str = "apiextensions.k8s.io/customresourcedefinitions";
 
 #[derive(Clone)]
 pub struct Catalogue {
@@ -27,12 +27,12 @@ pub struct Catalogue {
     pub(super) caches: HashMap<String, Arc<ResourceCache>>,
     builtin: Arc<[Versions]>,
     /// By name: `crontabs.example.com`.
-    pub(super) definitions: OrdMap<String, Arc<Definition>>,
+    pub(super) crds: OrdMap<String, Arc<Crd>>,
     ring_capacity: usize,
 }
 
 /// An established CustomResourceDefinition.
-pub struct Definition {
+pub struct Crd {
     pub revision: Revision,
     pub is_terminating: bool,
     pub versions: Versions,
@@ -45,7 +45,7 @@ impl Catalogue {
     pub fn new(builtin: Vec<Versions>, ring_capacity: usize) -> Self {
         let caches = builtin.iter().filter_map(|versions| ResourceCache::new(versions.stored.clone(), ring_capacity));
         let caches = caches.map(|cache| (cache.segment().to_owned(), Arc::new(cache))).collect();
-        Self { registry: Registry::new(&builtin), caches, builtin: builtin.into(), definitions: OrdMap::new(), ring_capacity }
+        Self { registry: Registry::new(&builtin), caches, builtin: builtin.into(), crds: OrdMap::new(), ring_capacity }
     }
 
     pub fn cache(&self, resource: &Resource) -> Option<&Arc<ResourceCache>> {
@@ -66,17 +66,17 @@ impl Catalogue {
         self.caches.values()
     }
 
-    pub fn definition(&self, name: &str) -> Option<&Definition> {
-        self.definitions.get(name).map(Arc::as_ref)
+    pub fn crd(&self, name: &str) -> Option<&Crd> {
+        self.crds.get(name).map(Arc::as_ref)
     }
 
-    /// The cache of a definition's kind, unless another catalogue has the same one.
-    pub(super) fn cache_not_in(&self, other: &Self, definition: &str) -> Option<&Arc<ResourceCache>> {
-        let cache = self.cache(&self.definition(definition)?.versions.stored)?;
+    /// The cache of a CRD's kind, unless another catalogue has the same one.
+    pub(super) fn cache_not_in(&self, other: &Self, crd: &str) -> Option<&Arc<ResourceCache>> {
+        let cache = self.cache(&self.crd(crd)?.versions.stored)?;
         other.caches.get(cache.segment()).is_none_or(|known| !Arc::ptr_eq(known, cache)).then_some(cache)
     }
 
-    /// The catalogue after changes of definitions. A kind that is new or has changed gets an empty cache.
+    /// The catalogue after changes of CRDs. A kind that is new or has changed gets an empty cache.
     pub(super) fn changed<'a>(&self, changes: impl Iterator<Item = (&'a str, Option<&'a CachedObject>)>) -> Self {
         let mut next = self.clone();
         for (name, object) in changes {
@@ -86,13 +86,13 @@ impl Catalogue {
     }
 
     fn define(&mut self, name: &str, object: Option<&CachedObject>) {
-        let before = self.definitions.remove(name);
+        let before = self.crds.remove(name);
         if let Some(before) = &before {
             self.registry.remove(&before.versions);
         }
         let cache = before.as_ref().and_then(|before| self.caches.remove(&before.versions.stored.storage.as_ref()?.segment));
-        let Some(definition) = object.and_then(|object| Definition::read(object, before.as_deref())) else { return };
-        let stored = &definition.versions.stored;
+        let Some(crd) = object.and_then(|object| Crd::read(object, before.as_deref())) else { return };
+        let stored = &crd.versions.stored;
         let cache = cache.filter(|cache| Arc::ptr_eq(cache.resource(), stored));
         let Some(cache) = cache.or_else(|| ResourceCache::new(stored.clone(), self.ring_capacity).map(Arc::new)) else { return };
         let mut builtin = self.builtin.iter().flat_map(|versions| &versions.served);
@@ -100,12 +100,12 @@ impl Catalogue {
             return tracing::warn!(name, "ignoring a CustomResourceDefinition that has the name of a built-in resource");
         }
         self.caches.insert(cache.segment().to_owned(), cache);
-        self.registry.add(&definition.versions);
-        self.definitions.insert(name.to_owned(), Arc::new(definition));
+        self.registry.add(&crd.versions);
+        self.crds.insert(name.to_owned(), Arc::new(crd));
     }
 }
 
-impl Definition {
+impl Crd {
     fn read(object: &CachedObject, before: Option<&Self>) -> Option<Self> {
         static SUMMARY: LazyLock<Projection> =
             LazyLock::new(|| Projection::new(["metadata.uid", "metadata.generation", "metadata.deletionTimestamp", "status"]));

@@ -14,7 +14,7 @@ use trireme_storage::{
 };
 
 use super::{
-    Caches, DEFINITIONS, ObjectMap, ResourceCache, budget, follower,
+    CRDS, Caches, ObjectMap, ResourceCache, budget, follower,
     resource::{PathChange, size_bytes},
 };
 use crate::{
@@ -128,9 +128,9 @@ impl Caches {
         for cache in catalogue.caches() {
             filled.push((cache, cache.read(store, at).await?.0));
         }
-        if let Some((_, definitions)) = filled.iter().find(|(cache, _)| cache.segment() == DEFINITIONS) {
-            let removed = catalogue.definitions.keys().filter(|name| !definitions.contains_key(name.as_str()));
-            let present = definitions.iter().map(|(name, object)| (name.to_string(), Some(object.clone())));
+        if let Some((_, crds)) = filled.iter().find(|(cache, _)| cache.segment() == CRDS) {
+            let removed = catalogue.crds.keys().filter(|name| !crds.contains_key(name.as_str()));
+            let present = crds.iter().map(|(name, object)| (name.to_string(), Some(object.clone())));
             self.define(store, removed.map(|name| (name.clone(), None)).chain(present).collect(), at, None).await?;
         }
         for (cache, objects) in filled {
@@ -152,9 +152,9 @@ impl Caches {
         } else {
             changes(&catalogue.caches, &batch)
         };
-        // First, so that a client that sees a definition become established finds its kind served.
-        if let Some(definitions) = changes.get(DEFINITIONS) {
-            self.define(store, definitions.clone(), revision, Some(refreshes)).await?;
+        // First, so that a client that sees a CRD become established finds its kind served.
+        if let Some(crds) = changes.get(CRDS) {
+            self.define(store, crds.clone(), revision, Some(refreshes)).await?;
         }
         follower::apply_to_all(&self.followers, &changes, revision).await;
         let new_bytes = changes.values().flatten().filter_map(|(_, object)| object.as_deref()).map(size_bytes).sum();

@@ -77,7 +77,7 @@ impl ResourceCache {
         let mut own_bytes = 0_u64;
         let range = KeyRange::prefix(keys::resource_prefix(self.resource()));
         store.visit(&range, Some(revision), &mut |row| {
-            // The definition has changed again, so nobody needs these objects.
+            // The CRD has changed again, so nobody needs these objects.
             if is_stale && self.is_retired() {
                 return ControlFlow::Break(());
             }
@@ -103,7 +103,8 @@ impl Caches {
     ///
     /// If the events need too much memory, the resources with the largest ones are left out, and their watches get 410.
     ///
-    /// The read goes on if the caller gives up. Otherwise each waiting watch would start it again, and on a busy master none would finish.
+    /// The read goes on if the caller gives up. Otherwise each waiting watch would start it again, and on a busy master none
+    /// would finish.
     ///
     /// # Errors
     /// The store's.

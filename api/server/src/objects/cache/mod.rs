@@ -31,7 +31,7 @@ use std::{
     time::Duration,
 };
 
-pub use catalogue::{Catalogue, DEFINITIONS};
+pub use catalogue::{CRDS, Catalogue};
 pub use event::{CacheEvent, ChangeKind, Delivery, WatchEvent};
 pub use filter::Filter;
 pub use follower::{FollowedChange, Follower};
@@ -114,7 +114,8 @@ impl Caches {
         *self.filled.borrow()
     }
 
-    /// Returns when the caches can no longer follow the store. Streams must end then, so that their clients turn to other masters.
+    /// Returns when the caches can no longer follow the store. Streams must end then, so that their clients turn to other
+    /// masters.
     pub fn frozen(&self) -> impl Future<Output = ()> + use<> {
         let mut filled = self.filled.subscribe();
         async move { _ = filled.wait_for(|filled| !filled).await }

@@ -94,7 +94,7 @@ impl ObjectReader {
     pub fn read(&self, path: &str, stored: &[u8], revision: Revision) -> Result<CachedObject, String> {
         let (value, spliced) = if self.resource.is_custom() {
             // The schema may have changed since the object was stored, so it is pruned and gets defaults again. An object of a
-            // version that the definition no longer has is converted when it is read.
+            // version that the CRD no longer has is converted when it is read.
             let value = form::parse(stored).map_err(|status| status.message)?;
             let api_version = value["apiVersion"].text().to_owned();
             let value = self.resource.behaviour.convert(value, &api_version).or_else(|why| form::parse(stored).or(Err(why)))?;

@@ -1,4 +1,4 @@
-//! Sends a client's request to another server, and returns its answer.
+//! Sends a client's request to another server, and returns its response.
 
 use std::{fmt::Display, net::SocketAddr, sync::Arc};
 
@@ -87,7 +87,7 @@ pub async fn forward(
     let path = clean_path(&request.path.rest);
     let method = request.parts.method.clone();
     if path.is_empty() && upgrade.is_none() && matches!(method, Method::GET | Method::HEAD) {
-        return redirect_to_folder(&request);
+        return redirect_to_dir(&request);
     }
     let prefix = request.parts.uri.path().strip_suffix(request.path.rest.as_str()).unwrap_or_default().to_owned();
     let links = Links { client_host: host(&request), server_host: backend.address().to_string(), prefix };
@@ -99,17 +99,17 @@ pub async fn forward(
     let asked = request.parts.headers.get(header::UPGRADE).cloned();
     *forwarded.headers_mut() = forwarded_headers(&request, &links, &path);
     let Some(client) = upgrade else {
-        let answer = backend.send(outbound, forwarded).await.map_err(unreachable)?;
-        return Ok(with_working_links(answer, links));
+        let response = backend.send(outbound, forwarded).await.map_err(unreachable)?;
+        return Ok(with_working_links(response, links));
     };
     forwarded.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
     forwarded.headers_mut().extend(asked.map(|protocol| (header::UPGRADE, protocol)));
-    let answer = backend.send(outbound, forwarded).await;
-    let answer = answer.map_err(|error| Status::internal(format!("error dialing backend: {error}")))?;
-    upgrade::join(client, answer, &outbound.shutdown)
+    let response = backend.send(outbound, forwarded).await;
+    let response = response.map_err(|error| Status::internal(format!("error dialing backend: {error}")))?;
+    upgrade::join(client, response, &outbound.shutdown)
 }
 
-/// Kubernetes' answer when the server behind the proxy cannot be reached.
+/// Kubernetes' response when the server behind the proxy cannot be reached.
 pub fn unreachable(why: impl Display) -> Status {
     Status::unavailable(format!("error trying to reach service: {why}"))
 }
@@ -132,7 +132,7 @@ pub fn clean_path(path: &str) -> String {
 }
 
 /// Without the slash at the end, relative links of the page would lead to its neighbours.
-fn redirect_to_folder(request: &StreamRequest) -> Result<Response<ResponseBody>, Status> {
+fn redirect_to_dir(request: &StreamRequest) -> Result<Response<ResponseBody>, Status> {
     let query = request.parts.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
     let location = HeaderValue::from_str(&format!("{}/{query}", request.parts.uri.path()));
     let mut response = Response::new(body::empty());
@@ -174,9 +174,9 @@ fn insert(headers: &mut HeaderMap, name: HeaderName, value: &str) {
     }
 }
 
-/// The answer for the client, whose links lead through the proxy.
-fn with_working_links(answer: Response<Incoming>, links: Links) -> Response<ResponseBody> {
-    let (mut parts, body) = answer.into_parts();
+/// The response for the client, whose links lead through the proxy.
+fn with_working_links(response: Response<Incoming>, links: Links) -> Response<ResponseBody> {
+    let (mut parts, body) = response.into_parts();
     remove_connection_headers(&mut parts.headers);
     for name in CROSS_ORIGIN_HEADERS {
         parts.headers.remove(name);

@@ -71,7 +71,7 @@ impl LinkRewriter {
         output.append(&mut self.pending);
     }
 
-    /// Handles the next piece of text or markup. Returns its length, or `None` if more input is necessary.
+    /// Handles the next chunk of text or markup. Returns its length, or `None` if more input is necessary.
     fn next(&mut self, text: &[u8], output: &mut Vec<u8>) -> Option<usize> {
         if let Some(end) = &self.until {
             let found = find(text, end);
@@ -182,7 +182,7 @@ impl Iterator for Attributes<'_> {
     }
 }
 
-/// Looks for the end of a tag that arrives in pieces. It reads each byte once, however small the pieces are.
+/// Looks for the end of a tag that arrives in chunks. It reads each byte once, however small the chunks are.
 #[derive(Default)]
 struct TagEnd {
     read_bytes: usize,
@@ -193,8 +193,8 @@ struct TagEnd {
 }
 
 impl TagEnd {
-    /// The length of the tag at the start of `text`, if its end is there. A `>` in quotes does not end it. If the end is not there,
-    /// the next `text` must start with this one.
+    /// The length of the tag at the start of `text`, if its end is there. A `>` in quotes does not end it. If the end is not
+    /// there, the next `text` must start with this one.
     fn find(&mut self, text: &[u8]) -> Option<usize> {
         for byte in text.iter().skip(self.read_bytes).copied() {
             self.read_bytes += 1;
@@ -234,11 +234,11 @@ mod tests {
         LinkRewriter::new(links)
     }
 
-    fn rewrite(html: &[u8], piece: usize) -> Vec<u8> {
+    fn rewrite(html: &[u8], chunk: usize) -> Vec<u8> {
         let mut rewriter = rewriter();
         let mut output = Vec::new();
-        for piece in html.chunks(piece.max(1)) {
-            rewriter.write(piece, &mut output);
+        for chunk in html.chunks(chunk.max(1)) {
+            rewriter.write(chunk, &mut output);
         }
         rewriter.finish(&mut output);
         output
@@ -259,9 +259,9 @@ mod tests {
             ("<a href=/unfinished", "<a href=/unfinished"),
         ];
         for (html, expected) in cases {
-            for piece in [1, 2, 5, 1000] {
-                let output = rewrite(html.as_bytes(), piece);
-                assert_eq!(String::from_utf8_lossy(&output), expected, "in pieces of {piece}");
+            for chunk in [1, 2, 5, 1000] {
+                let output = rewrite(html.as_bytes(), chunk);
+                assert_eq!(String::from_utf8_lossy(&output), expected, "in chunks of {chunk}");
             }
         }
     }
@@ -288,8 +288,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn text_without_absolute_paths_never_changes(html in "([<>!a-c =\"'-]|<a href=|<!--|-->|<script>|</script>){0,40}", piece in 1..9_usize) {
-            prop_assert_eq!(rewrite(html.as_bytes(), piece), html.as_bytes());
+        fn text_without_absolute_paths_never_changes(html in "([<>!a-c =\"'-]|<a href=|<!--|-->|<script>|</script>){0,40}", chunk in 1..9_usize) {
+            prop_assert_eq!(rewrite(html.as_bytes(), chunk), html.as_bytes());
         }
     }
 }

@@ -18,9 +18,9 @@ use crate::{
 };
 
 /// How much of a page is rewritten at once.
-const PLAIN_PIECE_BYTES: usize = HEAVY_BYTES;
+const PLAIN_CHUNK_BYTES: usize = HEAVY_BYTES;
 /// How much of a compressed page is unpacked at once. The content is at most 1032 times as large (the limit of deflate).
-const COMPRESSED_PIECE_BYTES: usize = HEAVY_BYTES / 1100;
+const COMPRESSED_CHUNK_BYTES: usize = HEAVY_BYTES / 1100;
 
 /// How a page is compressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,7 +96,7 @@ fn code(coder: &mut dyn Coder, input: &[u8], wanted: Output) -> io::Result<Vec<u
     Ok(std::mem::take(coder.output()))
 }
 
-/// Rewrites the links of a page, piece by piece.
+/// Rewrites the links of a page, chunk by chunk.
 struct Page {
     body: ResponseBody,
     /// What has been received but not processed.
@@ -104,26 +104,26 @@ struct Page {
     unpacker: Box<dyn Coder>,
     rewriter: LinkRewriter,
     packer: Box<dyn Coder>,
-    piece_bytes: usize,
+    chunk_bytes: usize,
     has_ended: bool,
 }
 
 /// The page with the links for the client.
 pub fn with_links(body: ResponseBody, encoding: Encoding, links: Links) -> ResponseBody {
     let level = Compression::default();
-    let (unpacker, packer, piece_bytes): (Box<dyn Coder>, Box<dyn Coder>, usize) = match encoding {
-        Encoding::Plain => (Box::new(Vec::new()), Box::new(Vec::new()), PLAIN_PIECE_BYTES),
+    let (unpacker, packer, chunk_bytes): (Box<dyn Coder>, Box<dyn Coder>, usize) = match encoding {
+        Encoding::Plain => (Box::new(Vec::new()), Box::new(Vec::new()), PLAIN_CHUNK_BYTES),
         Encoding::Gzip => {
-            (Box::new(MultiGzDecoder::new(Vec::new())), Box::new(GzEncoder::new(Vec::new(), level)), COMPRESSED_PIECE_BYTES)
+            (Box::new(MultiGzDecoder::new(Vec::new())), Box::new(GzEncoder::new(Vec::new(), level)), COMPRESSED_CHUNK_BYTES)
         }
         Encoding::Deflate => {
-            (Box::new(DeflateDecoder::new(Vec::new())), Box::new(DeflateEncoder::new(Vec::new(), level)), COMPRESSED_PIECE_BYTES)
+            (Box::new(DeflateDecoder::new(Vec::new())), Box::new(DeflateEncoder::new(Vec::new(), level)), COMPRESSED_CHUNK_BYTES)
         }
     };
     let rewriter = LinkRewriter::new(links);
-    let page = Page { body, received: Bytes::new(), unpacker, rewriter, packer, piece_bytes, has_ended: false };
-    let pieces = try_unfold(page, |mut page| async move { Ok(page.next().await?.map(|piece| (Frame::data(piece), page))) });
-    StreamBody::new(pieces).boxed_unsync()
+    let page = Page { body, received: Bytes::new(), unpacker, rewriter, packer, chunk_bytes, has_ended: false };
+    let chunks = try_unfold(page, |mut page| async move { Ok(page.next().await?.map(|chunk| (Frame::data(chunk), page))) });
+    StreamBody::new(chunks).boxed_unsync()
 }
 
 impl Page {
@@ -135,9 +135,9 @@ impl Page {
                     None => self.has_ended = true,
                 }
             }
-            let piece = self.process().map_err(BodyError::new)?;
-            if !piece.is_empty() {
-                return Ok(Some(piece.into()));
+            let chunk = self.process().map_err(BodyError::new)?;
+            if !chunk.is_empty() {
+                return Ok(Some(chunk.into()));
             }
             // A page can be unpacked for long without a result.
             tokio::task::yield_now().await;
@@ -146,9 +146,9 @@ impl Page {
     }
 
     fn process(&mut self) -> io::Result<Vec<u8>> {
-        let piece = self.received.split_to(self.received.len().min(self.piece_bytes));
+        let chunk = self.received.split_to(self.received.len().min(self.chunk_bytes));
         let wanted = if self.has_ended { Output::Last } else { Output::All };
-        let html = code(self.unpacker.as_mut(), &piece, wanted)?;
+        let html = code(self.unpacker.as_mut(), &chunk, wanted)?;
         let mut rewritten = Vec::new();
         self.rewriter.write(&html, &mut rewritten);
         if self.has_ended {
@@ -171,8 +171,8 @@ mod tests {
 
     async fn rewritten(page: Vec<u8>, encoding: Encoding) -> Vec<u8> {
         let links = Links { prefix: "/P".into(), client_host: "c".into(), server_host: "s".into() };
-        let pieces: Vec<Bytes> = page.chunks(700).map(Bytes::copy_from_slice).collect();
-        let body = with_links(stream(futures::stream::iter(pieces)), encoding, links);
+        let chunks: Vec<Bytes> = page.chunks(700).map(Bytes::copy_from_slice).collect();
+        let body = with_links(stream(futures::stream::iter(chunks)), encoding, links);
         body.collect().await.expect("a page").to_bytes().to_vec()
     }
 
@@ -198,13 +198,13 @@ mod tests {
     }
 
     #[test]
-    fn no_piece_of_a_page_is_heavy_work() {
+    fn no_chunk_of_a_page_is_heavy_work() {
         let mut gzip = GzEncoder::new(Vec::new(), Compression::best());
         gzip.write_all(&vec![b' '; 1024 * 1024]).expect("memory");
         let packed = gzip.finish().expect("memory");
         let mut unpacker = MultiGzDecoder::new(Vec::new());
-        let mut unpack = |piece| code(&mut unpacker, piece, Output::All).expect("gzip").len();
-        let lengths: Vec<usize> = packed.chunks(COMPRESSED_PIECE_BYTES).map(&mut unpack).collect();
+        let mut unpack = |chunk| code(&mut unpacker, chunk, Output::All).expect("gzip").len();
+        let lengths: Vec<usize> = packed.chunks(COMPRESSED_CHUNK_BYTES).map(&mut unpack).collect();
         assert_eq!(lengths.iter().sum::<usize>(), 1024 * 1024);
         assert!(lengths.iter().all(|length| *length <= HEAVY_BYTES), "{lengths:?}");
     }

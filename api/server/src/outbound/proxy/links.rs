@@ -1,4 +1,4 @@
-//! Links in the answers of a server behind the proxy. The server does not know that its paths have a prefix for the client.
+//! Links in the responses of a server behind the proxy. The server does not know that its paths have a prefix for the client.
 
 /// Where the client and this server see the server behind the proxy.
 #[derive(Clone, Debug)]

@@ -1,5 +1,5 @@
-//! Passes requests on to servers in the cluster, as Kubernetes' `proxy` subresources do. [`forward`] sends them, [`links`] keeps the
-//! links in the answers working.
+//! Passes requests on to servers in the cluster, as Kubernetes' `proxy` subresources do. [`forward`] sends them, [`links`] keeps
+//! the links in the responses working.
 
 pub mod forward;
 mod html;

@@ -30,8 +30,8 @@ pub enum WebhookError {
 }
 
 impl Outbound {
-    /// Returns the body of the answer. `config` is a `WebhookClientConfig`; calls with the same `Arc` share connections. The webhook
-    /// can get the request twice.
+    /// Returns the body of the response. `config` is a `WebhookClientConfig`; calls with the same `Arc` share connections. The
+    /// webhook can get the request twice.
     pub async fn call_webhook(&self, config: &Arc<Value>, body: Bytes, timeout: Duration) -> Result<Bytes, WebhookError> {
         let client = self.webhooks.get(config);
         let _waiting = client.admit(body.len()).ok_or(WebhookError::Busy)?;
@@ -125,7 +125,7 @@ fn clean_path(path: &str) -> String {
     format!("/{}", utf8_percent_encode(&segments.join("/"), ESCAPED))
 }
 
-/// Trusts the `caBundle`, or the authorities of the machine if there is none.
+/// Trusts the `caBundle`, or the CAs of the machine if there is none.
 fn tls_connector(config: &Value) -> Result<TlsConnector, BoxError> {
     Ok(Arc::new(exchange::trusting(&decode_base64(config["caBundle"].text())?)?.with_no_client_auth()).into())
 }

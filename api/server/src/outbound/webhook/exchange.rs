@@ -31,11 +31,11 @@ use crate::{
     limits::work_pool::run_blocking,
 };
 
-/// For the servers that flags name. Lookups block threads that the store needs, too, so all share one limit. The webhooks of custom
-/// resources have another one.
+/// For the servers that flags name. Lookups block threads that the store needs, too, so all share one limit. The webhooks of
+/// custom resources have another one.
 pub static CONFIGURED_SERVERS: LazyLock<WebhookClients> = LazyLock::new(WebhookClients::default);
 
-/// An answer other than 2xx.
+/// A response other than 2xx.
 #[derive(Debug, thiserror::Error)]
 #[error("the webhook responded with {status}: {body}")]
 pub struct Refused {
@@ -65,7 +65,8 @@ pub fn request(method: Method, url: &Uri, body: Bytes) -> http::Result<Request<B
         .body(body)
 }
 
-/// Returns the body of the answer. The other side can get the request twice. An idle connection is used only if it leads to `pod`.
+/// Returns the body of the response. The other side can get the request twice. An idle connection is used only if it leads to
+/// `pod`.
 pub async fn exchange<C: Into<Connected>>(
     client: &Client,
     mut pod: Option<SocketAddr>,
@@ -74,7 +75,7 @@ pub async fn exchange<C: Into<Connected>>(
 ) -> Result<Bytes, BoxError> {
     let limit = REQUEST_LIMIT_BYTES + 2 * request.body().len();
     // The webhook may be closing an idle connection right now, so a new one gets the second try.
-    let (sender, answer) = if let Some(idle) = client.take_idle(pod)
+    let (sender, response) = if let Some(idle) = client.take_idle(pod)
         && let Ok(answered) = send(idle, request.clone()).await
     {
         answered
@@ -83,11 +84,11 @@ pub async fn exchange<C: Into<Connected>>(
         pod = connected.pod;
         send(connected.sender, request).await?
     };
-    let retry_after = answer.headers().get(header::RETRY_AFTER).and_then(|seconds| seconds.to_str().ok()?.parse().ok());
-    let status = answer.status();
-    let location = answer.headers().get(header::LOCATION).and_then(|url| Some(url.to_str().ok()?.to_owned()));
-    let is_compressed = answer.headers().get(header::CONTENT_ENCODING).is_some_and(|encoding| encoding == "gzip");
-    let body = answer.into_body();
+    let retry_after = response.headers().get(header::RETRY_AFTER).and_then(|seconds| seconds.to_str().ok()?.parse().ok());
+    let status = response.status();
+    let location = response.headers().get(header::LOCATION).and_then(|url| Some(url.to_str().ok()?.to_owned()));
+    let is_compressed = response.headers().get(header::CONTENT_ENCODING).is_some_and(|encoding| encoding == "gzip");
+    let body = response.into_body();
     if !status.is_success() {
         let body = String::from_utf8_lossy(&read_start(body).await).trim().to_owned();
         return Err(Refused { status, retry_after: retry_after.map(Duration::from_secs), location, body }.into());
@@ -113,8 +114,8 @@ fn decompress(compressed: &[u8], limit: usize) -> Result<Vec<u8>, BoxError> {
 
 pub async fn send(mut sender: Sender, request: Request<Bytes>) -> hyper::Result<(Sender, Response<Incoming>)> {
     sender.ready().await?;
-    let answer = sender.send_request(request.map(Full::new)).await?;
-    Ok((sender, answer))
+    let response = sender.send_request(request.map(Full::new)).await?;
+    Ok((sender, response))
 }
 
 pub fn host(url: &Uri) -> &str {

@@ -1,4 +1,4 @@
-//! A webhook that a kubeconfig file describes: its current context has the URL, the authority and this server's credentials.
+//! A webhook that a kubeconfig file describes: its current context has the URL, the CA and this server's credentials.
 
 use std::{path::Path, sync::Arc, time::Duration};
 
@@ -35,7 +35,7 @@ pub struct KubeconfigWebhook {
     pub(crate) first_retry_pause: Duration,
     skips_verification: bool,
     // These four are empty if the kubeconfig has none.
-    authority: WatchedFile<String>,
+    ca: WatchedFile<String>,
     certificate: WatchedFile<String>,
     key: WatchedFile<String>,
     token: WatchedFile<String>,
@@ -81,7 +81,7 @@ impl KubeconfigWebhook {
             url,
             first_retry_pause: FIRST_RETRY_PAUSE,
             skips_verification: cluster["insecure-skip-tls-verify"].flag(),
-            authority: pem(cluster, "certificate-authority")?,
+            ca: pem(cluster, "certificate-authority")?,
             certificate: pem(user, "client-certificate")?,
             key: pem(user, "client-key")?,
             token: file_or(&user["tokenFile"], user["token"].text().to_owned())?,
@@ -91,7 +91,7 @@ impl KubeconfigWebhook {
     }
 
     fn tls(&self) -> Result<ClientConfig, BoxError> {
-        let builder = exchange::trusting(self.authority.get().as_bytes())?;
+        let builder = exchange::trusting(self.ca.get().as_bytes())?;
         let certificate = self.certificate.get();
         let mut tls = if certificate.is_empty() {
             builder.with_no_client_auth()
@@ -106,12 +106,12 @@ impl KubeconfigWebhook {
         Ok(tls)
     }
 
-    /// Sends JSON, and returns the body of a 2xx answer. It retries failures that may pass. The caller limits concurrent calls.
+    /// Sends JSON, and returns the body of a 2xx response. It retries failures that may pass. The caller limits concurrent calls.
     pub(crate) async fn post(&self, body: Bytes) -> Result<Bytes, BoxError> {
         let tries = async {
             for pause in [self.first_retry_pause, 4 * self.first_retry_pause] {
                 let error = match self.post_once(body.clone()).await {
-                    Ok(answer) => return Ok(answer),
+                    Ok(response) => return Ok(response),
                     Err(error) => error,
                 };
                 let refused: Option<&Refused> = error.downcast_ref();
@@ -123,8 +123,8 @@ impl KubeconfigWebhook {
             }
             self.post_once(body.clone()).await
         };
-        let answer = timeout(CALL_TIMEOUT, tries).await.map_err(|_| "the webhook did not respond in time")?;
-        answer.map_err(|error| match error.downcast_ref::<Refused>() {
+        let response = timeout(CALL_TIMEOUT, tries).await.map_err(|_| "the webhook did not respond in time")?;
+        response.map_err(|error| match error.downcast_ref::<Refused>() {
             // The body may repeat a token from the request.
             Some(refused) => format!("the webhook responded with {}", refused.status).into(),
             None => error,

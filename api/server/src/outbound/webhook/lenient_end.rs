@@ -1,5 +1,5 @@
 //! Some servers, such as Python's, close a TLS connection without saying so. Go reads that as an ordinary end, and rustls as an
-//! error. HTTP still notices a cut answer if that has a length or chunks.
+//! error. HTTP still notices a cut response if that has a length or chunks.
 
 use std::{
     io,

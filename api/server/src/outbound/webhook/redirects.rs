@@ -18,11 +18,11 @@ pub struct Hop {
 }
 
 /// Returns the body of the last response.
-pub async fn follow<Sending: Future<Output = Result<Bytes, BoxError>>>(
+pub async fn follow<TimedPermit: Future<Output = Result<Bytes, BoxError>>>(
     mut method: Method,
     first_url: &Uri,
     mut body: Bytes,
-    send: impl Fn(Hop) -> Sending,
+    send: impl Fn(Hop) -> TimedPermit,
 ) -> Result<Bytes, BoxError> {
     let server = |url: &Uri| (url.scheme().cloned(), exchange::host(url).to_ascii_lowercase(), exchange::port(url));
     let mut url = first_url.clone();

@@ -18,13 +18,13 @@ use super::{decode, kubeconfig::KubeconfigWebhook};
 use crate::{
     expiring_cache::{Digest, ExpiringCache},
     http::body::BoxError,
-    limits::lane::Lane,
+    limits::bounded_queue::BoundedQueue,
 };
 
 const CALLS_PER_LANE: usize = 32;
 /// How long after its expiry an accepted review is renewed in the lane for renewals.
 const RENEWAL_PERIOD: Duration = Duration::from_secs(3600);
-const ANSWER_LIMIT_BYTES: usize = 512 * 1024;
+const RESPONSE_LIMIT_BYTES: usize = 512 * 1024;
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The `status` of a review.
@@ -52,7 +52,7 @@ pub struct ReviewSettings {
     pub webhook: KubeconfigWebhook,
     /// `v1` or `v1beta1`.
     pub version: String,
-    /// How long answers are cached.
+    /// How long responses are cached.
     pub accepted_ttl: Duration,
     pub refused_ttl: Duration,
 }
@@ -65,9 +65,9 @@ pub struct ReviewWebhook<S> {
     accepted: ExpiringCache<(Arc<S>, Timestamp)>,
     refused: ExpiringCache<Arc<S>>,
     calls: Mutex<HashMap<Digest, Weak<SharedCall<S>>>>,
-    renewals: Lane,
-    authenticated: Lane,
-    anonymous: Lane,
+    renewals: BoundedQueue,
+    authenticated: BoundedQueue,
+    anonymous: BoundedQueue,
     logged_at: Mutex<Option<Instant>>,
 }
 
@@ -78,9 +78,9 @@ impl<S> From<ReviewSettings> for ReviewWebhook<S> {
             accepted: ExpiringCache::default(),
             refused: ExpiringCache::default(),
             calls: Mutex::default(),
-            renewals: Lane::new(CALLS_PER_LANE),
-            authenticated: Lane::new(CALLS_PER_LANE),
-            anonymous: Lane::new(CALLS_PER_LANE),
+            renewals: BoundedQueue::new(CALLS_PER_LANE),
+            authenticated: BoundedQueue::new(CALLS_PER_LANE),
+            anonymous: BoundedQueue::new(CALLS_PER_LANE),
             logged_at: Mutex::default(),
         }
     }
@@ -103,12 +103,12 @@ impl<S: ReviewStatus> ReviewWebhook<S> {
         if let Some(status) = self.cached(&key, now) {
             return Ok(status);
         }
-        let lane = match asker {
+        let queue = match asker {
             _ if self.accepted.get(&key, now).is_some() => &self.renewals,
             Asker::Authenticated => &self.authenticated,
             Asker::Anonymous => &self.anonymous,
         };
-        let _running = lane.enter().await.ok_or(ReviewError::Busy)?;
+        let _running = queue.enter().await.ok_or(ReviewError::Busy)?;
         if let Some(status) = self.cached(&key, now) {
             return Ok(status);
         }
@@ -129,14 +129,14 @@ impl<S: ReviewStatus> ReviewWebhook<S> {
 
     async fn call(&self, key: Digest, review: String, now: Timestamp) -> Result<Arc<S>, BoxError> {
         #[derive(serde::Deserialize)]
-        struct Answer<S> {
+        struct ReviewResponse<S> {
             status: Arc<S>,
         }
         let body = self.settings.webhook.post(review.into()).await?;
-        if body.len() > ANSWER_LIMIT_BYTES {
+        if body.len() > RESPONSE_LIMIT_BYTES {
             return Err("the response is too large".into());
         }
-        let Answer::<S> { status } =
+        let ReviewResponse::<S> { status } =
             decode::response(S::REVIEW_TYPE, &body).map_err(|_| "the response is not a review with a valid status")?;
         let after = |start: Timestamp, ttl: Duration| start.checked_add(ttl).unwrap_or(Timestamp::MAX);
         if status.is_accepted() {

@@ -1,4 +1,4 @@
-//! The answers of the authentication and authorization webhooks. Every field may be missing or null.
+//! The responses of the authentication and authorization webhooks. Every field may be missing or null.
 
 use std::sync::Arc;
 

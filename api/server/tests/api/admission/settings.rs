@@ -8,7 +8,7 @@ use trireme_schema::json::Json;
 use super::{GROUP, MAPS, named, rules};
 use crate::support::{
     TestServer, empty_store,
-    http::{answer, serve},
+    http::{respond, serve},
     webhook::Webhook,
 };
 
@@ -32,18 +32,18 @@ async fn an_image_policy_judges_pods_and_needs_both_its_switch_and_its_settings(
     let address = serve(None, |request| async {
         let mut review: Value = serde_json::from_slice(&request.into_body().collect().await.unwrap().to_bytes()).unwrap();
         match review["spec"]["containers"][0]["image"].text().to_owned().as_str() {
-            "unknown" => return answer(400, "no idea"),
+            "unknown" => return respond(400, "no idea"),
             image => review.set("status", json!({ "allowed": image == "signed", "reason": "not signed" })),
         }
-        answer(200, review.to_string())
+        respond(200, review.to_string())
     })
     .await;
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let kubeconfig = format!(
         "{{clusters: [{{name: a, cluster: {{server: 'http://{address}'}}}}], users: [{{name: a, user: {{}}}}], contexts: [{{name: a, context: {{cluster: a, user: a}}}}], current-context: a}}"
     );
-    std::fs::write(folder.path().join("kubeconfig"), kubeconfig).unwrap();
-    let path = folder.path().join("admission");
+    std::fs::write(dir.path().join("kubeconfig"), kubeconfig).unwrap();
+    let path = dir.path().join("admission");
     let plugin = "{name: ImagePolicyWebhook, configuration: {imagePolicy: {kubeConfigFile: kubeconfig}}}";
     std::fs::write(
         &path,

@@ -20,8 +20,8 @@ use trireme_apiserver::{
 use trireme_schema::json::Json;
 
 use crate::support::{
-    Authority, TestServer, empty_store,
-    http::{answer, serve, start_agent},
+    CertificateAuthority, TestServer, empty_store,
+    http::{respond, serve, start_agent},
     webhook::Webhook,
 };
 
@@ -29,7 +29,7 @@ const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
 struct Audited {
     server: TestServer,
-    folder: TempDir,
+    dir: TempDir,
     files: WatchedFiles,
 }
 
@@ -39,23 +39,23 @@ impl Audited {
     }
 
     async fn logging_to(path: &str, policy: &str, configure: impl FnOnce(&mut ApiServerConfig)) -> Self {
-        let (folder, files) = (TempDir::new().expect("a folder"), WatchedFiles::default());
-        fs::write(folder.path().join("policy"), policy).expect("a file");
-        let mut auditor = Auditor::load(&files, &folder.path().join("policy")).expect("a policy");
-        let log = AuditLogSettings { path: folder.path().join(path), ..AuditLogSettings::default() };
+        let (dir, files) = (TempDir::new().expect("a directory"), WatchedFiles::default());
+        fs::write(dir.path().join("policy"), policy).expect("a file");
+        let mut auditor = Auditor::load(&files, &dir.path().join("policy")).expect("a policy");
+        let log = AuditLogSettings { path: dir.path().join(path), ..AuditLogSettings::default() };
         let server = TestServer::configured(empty_store(), |config| {
             auditor.start_log(log, config.clock.clone()).expect("a log");
             (config.security.files, config.security.auditor) = (files.clone(), Some(auditor));
             configure(config);
         });
-        Self { server: server.await, folder, files }
+        Self { server: server.await, dir, files }
     }
 
     /// Waits until there are exactly this many events.
     async fn events(&self, count: usize) -> Vec<Value> {
         self.server.until_metric(&format!("apiserver_audit_event_total {count}")).await;
         self.server.api.flush_audit_events().await;
-        let events = read_events(&self.folder.path().join("audit.log"));
+        let events = read_events(&self.dir.path().join("audit.log"));
         assert_eq!(events.len(), count);
         events
     }
@@ -83,18 +83,15 @@ fn large_map(name: &str) -> Value {
 
 #[tokio::test]
 async fn an_exec_is_complete_when_its_connection_ends() {
-    let authority = Authority::new();
-    let client = NodeClientConfig {
-        tls: authority.client_config("client", None),
-        reach: NodeReach::Loopback,
-        tunnels: Default::default(),
-    };
+    let ca = CertificateAuthority::new();
+    let client =
+        NodeClientConfig { tls: ca.client_config("client", None), reach: NodeReach::Loopback, tunnels: Default::default() };
     let policy = policy("level: RequestResponse, resources: [{resources: [pods/exec]}]");
     let audited = Audited::start(&policy, |config| config.node_client = Some(client)).await;
-    audited.server.add_pod_on_node(start_agent(&authority, "n1").await).await;
+    audited.server.add_pod_on_node(start_agent(&ca, "n1").await).await;
     let request = Request::post("/api/v1/namespaces/default/pods/p/exec?container=a&command=ls&stdout=1");
     let request = request.header("connection", "Upgrade").header("upgrade", "SPDY/3.1");
-    let mut connection = audited.server.upgrade(&authority, request).await.expect("an upgrade");
+    let mut connection = audited.server.upgrade(&ca, request).await.expect("an upgrade");
     connection.read().await;
     let started = audited.events(1).await.remove(0);
     assert_eq!(stage_and_code(&started), ("ResponseStarted", 101));
@@ -151,7 +148,7 @@ async fn a_full_or_stuck_disk_delays_no_request() {
 async fn a_policy_is_reloaded_unless_it_is_broken() {
     let audited = Audited::start(&policy("level: None"), |_| {}).await;
     for rule in ["level: Metadata", "level: None, user: [misspelled]", "level: Request"] {
-        fs::write(audited.folder.path().join("policy"), policy(rule)).expect("a file");
+        fs::write(audited.dir.path().join("policy"), policy(rule)).expect("a file");
         audited.files.reload();
         audited.server.get(MAPS).await;
     }
@@ -169,7 +166,7 @@ async fn a_webhook_gets_the_same_events_after_an_outage() {
         async move {
             let body = request.into_body().collect().await.expect("a body").to_bytes();
             lists.lock().push(serde_json::from_slice(&body).expect("a list"));
-            answer(if lists.lock().len() <= FAILURES { 503 } else { 200 }, "")
+            respond(if lists.lock().len() <= FAILURES { 503 } else { 200 }, "")
         }
     });
     let kubeconfig = tempfile::NamedTempFile::new().expect("a file");

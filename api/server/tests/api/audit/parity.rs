@@ -1,5 +1,6 @@
-//! The requests in `requests.yaml` cause the events that kube-apiserver 1.36 wrote to `events.jsonl`. To record again, start one with
-//! `policy.yaml` and `tokens.csv`, and set `TRIREME_RECORD_AUDIT` to its port on this machine, a colon, and the path of its log.
+//! The requests in `requests.yaml` cause the events that kube-apiserver 1.36 wrote to `events.jsonl`. To record again, start one
+//! with `policy.yaml` and `tokens.csv`, and set `TRIREME_RECORD_AUDIT` to its port on this machine, a colon, and the path of its
+//! log.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -9,7 +10,7 @@ use trireme_apiserver::TokenFile;
 use trireme_schema::{json::Json, parse::parse_yaml, protobuf};
 
 use super::{Audited, file, read_events};
-use crate::support::Authority;
+use crate::support::CertificateAuthority;
 
 /// Fields that differ from run to run.
 const MASKED: [&str; 6] = ["requestReceivedTimestamp", "stageTimestamp", "creationTimestamp", "time", "uid", "resourceVersion"];
@@ -35,7 +36,7 @@ async fn send_all(port: &str) {
         };
         let request = Request::builder().method(method).uri(path.replace('~', "/api/v1/namespaces/audit"));
         let request = headers.entries().fold(request, |request, (name, value)| request.header(name, value.text()));
-        let response = client.send(request.body(body.into()).expect("a request")).await.expect("an answer");
+        let response = client.send(request.body(body.into()).expect("a request")).await.expect("a response");
         assert_eq!(response.headers()["audit-id"], headers["audit-id"].text());
     }
 }
@@ -83,7 +84,7 @@ async fn events_are_those_of_kube_apiserver() {
         config.security.authentication.token_file = Some(tokens);
     })
     .await;
-    send_all(&audited.server.listen(&Authority::new()).await.port().to_string()).await;
+    send_all(&audited.server.listen(&CertificateAuthority::new()).await.port().to_string()).await;
     let actual = comparable(audited.events(expected.lines().count()).await);
     let different = expected.lines().zip(actual).filter(|(expected, actual)| expected != actual);
     let report: String = different.map(|(expected, actual)| format!("\n- {expected}\n+ {actual}\n")).collect();

@@ -9,8 +9,8 @@ use sha2::{Digest, Sha256};
 use trireme_apiserver::{NodeClientConfig, NodeReach, RequestContext, TokenFile, WatchedFile};
 
 use crate::support::{
-    Authority, TestServer, empty_store,
-    http::{answer, serve},
+    CertificateAuthority, TestServer, empty_store,
+    http::{respond, serve},
     program::Program,
 };
 
@@ -23,8 +23,8 @@ async fn kubectl_gets_tokens_and_certificates_from_a_plug_in() {
     let server = TestServer::configured(empty_store(), |config| {
         (config.security.authentication.token_file, config.connection_age) = (tokens(), Duration::from_secs(60));
     });
-    let authority = Authority::new();
-    let kubectl = Program::kubectl_for(server.await, &authority).await;
+    let ca = CertificateAuthority::new();
+    let kubectl = Program::kubectl_for(server.await, &ca).await;
     let version = "client.authentication.k8s.io/v1beta1";
     kubectl.run(&format!("config set-credentials p --exec-command=cat --exec-arg=credential --exec-api-version={version}")).await;
     let provide = |status: Value| {
@@ -40,7 +40,7 @@ async fn kubectl_gets_tokens_and_certificates_from_a_plug_in() {
         let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
         params.distinguished_name.push(DnType::CommonName, "bob");
         params.distinguished_name.push(DnType::CustomDnType(vec![1, 3, 6, 1, 4, 1, 57683, 2]), uid);
-        let certificate = params.signed_by(&key, &authority.issuer).unwrap();
+        let certificate = params.signed_by(&key, &ca.issuer).unwrap();
         provide(json!({ "clientCertificateData": certificate.pem(), "clientKeyData": key.serialize_pem() }));
         Sha256::digest(certificate.der())
     };
@@ -52,15 +52,15 @@ async fn kubectl_gets_tokens_and_certificates_from_a_plug_in() {
 
 #[tokio::test]
 async fn tokens_do_not_reach_nodes() {
-    let (authority, (sender, mut received)) = (Authority::new(), tokio::sync::mpsc::unbounded_channel());
-    let agent = serve(Some(authority.server_config_of("system:node:n1", Some("system:nodes"))), move |request| {
+    let (ca, (sender, mut received)) = (CertificateAuthority::new(), tokio::sync::mpsc::unbounded_channel());
+    let agent = serve(Some(ca.server_config_of("system:node:n1", Some("system:nodes"))), move |request| {
         sender.send(request.headers().clone()).unwrap();
-        ready(answer(400, ""))
+        ready(respond(400, ""))
     });
-    let with_pod = TestServer::with_pod_on_node(&authority, agent.await).await;
+    let with_pod = TestServer::with_pod_on_node(&ca, agent.await).await;
     let server = TestServer::configured(with_pod.store.clone(), |config| {
         config.node_client = Some(NodeClientConfig {
-            tls: authority.client_config("api", None),
+            tls: ca.client_config("api", None),
             reach: NodeReach::Loopback,
             tunnels: Default::default(),
         });

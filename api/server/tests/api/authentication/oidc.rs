@@ -12,7 +12,7 @@ use super::{
     provider::{Key, Provider, encode, unsigned},
     self_review, server_with, token_review, user,
 };
-use crate::support::{Authority, TestServer};
+use crate::support::{CertificateAuthority, TestServer};
 
 async fn server_for(provider: &Provider, changes: &str) -> TestServer {
     let file = AuthenticationFile::parser()(&provider.configuration(changes)).unwrap();
@@ -144,7 +144,7 @@ async fn keys_come_only_from_the_trusted_provider() {
         config.service_accounts.issuer = provider.issuer["url"].text().to_owned();
     });
     assert_refused(&same_issuer.await, &token, "service account token").await;
-    provider.issuer.set("certificateAuthority", Authority::new().certificate);
+    provider.issuer.set("certificateAuthority", CertificateAuthority::new().certificate);
     assert_refused(&server_for(&provider, "{}").await, &token, "not initialized").await;
 }
 

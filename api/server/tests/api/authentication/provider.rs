@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 
 use super::changed;
 use crate::support::{
-    Authority,
-    http::{answer, serve},
+    CertificateAuthority,
+    http::{respond, serve},
 };
 
 pub const ISSUER: &str = "https://issuer.example";
@@ -67,23 +67,23 @@ pub struct Provider {
 
 impl Provider {
     pub async fn start(keys: Value) -> Self {
-        let (authority, state) = (Authority::new(), Arc::new(Mutex::new(ProviderState { keys: Some(keys), requests: 0 })));
+        let (ca, state) = (CertificateAuthority::new(), Arc::new(Mutex::new(ProviderState { keys: Some(keys), requests: 0 })));
         let shared = state.clone();
-        let address = serve(Some(authority.server_config()), move |request| {
+        let address = serve(Some(ca.server_config()), move |request| {
             let (mut state, own) = (shared.lock(), format!("https://{}", request.headers()["host"].to_str().unwrap()));
             state.requests += 1;
             let discovery =
-                |issuer: &str| answer(200, json!({ "issuer": issuer, "jwks_uri": format!("{own}/keys") }).to_string());
+                |issuer: &str| respond(200, json!({ "issuer": issuer, "jwks_uri": format!("{own}/keys") }).to_string());
             ready(match (&state.keys, request.uri().path()) {
-                (Some(keys), "/keys") => answer(200, json!({ "keys": keys }).to_string()),
+                (Some(keys), "/keys") => respond(200, json!({ "keys": keys }).to_string()),
                 (Some(_), "/discovery") => discovery(ISSUER),
                 (Some(_), "/discovery/.well-known/openid-configuration") => discovery(&format!("{own}/discovery")),
-                _ => answer(503, ""),
+                _ => respond(503, ""),
             })
         })
         .await;
         let issuer = json!({ "url": ISSUER, "discoveryURL": format!("https://{address}/discovery"),
-            "certificateAuthority": authority.certificate, "audiences": ["cluster"] });
+            "certificateAuthority": ca.certificate, "audiences": ["cluster"] });
         Self { state, issuer }
     }
 

@@ -12,15 +12,15 @@ use trireme_schema::json::Json;
 
 use super::{file, self_review, server_with, token_review, user};
 use crate::support::{
-    Authority,
-    http::{answer, serve},
+    CertificateAuthority,
+    http::{respond, serve},
 };
 
 /// Starts a webhook, and returns the reviews that it gets. It fails if `decide` returns null, and hangs on tokens `slow…`.
 async fn webhook(version: &str, decide: fn(&Value) -> Value) -> (ReviewSettings, Arc<Mutex<Vec<Value>>>) {
-    let (authority, reviews) = (Authority::new(), Arc::new(Mutex::new(Vec::new())));
+    let (ca, reviews) = (CertificateAuthority::new(), Arc::new(Mutex::new(Vec::new())));
     let shared = reviews.clone();
-    let address = serve(Some(authority.server_config()), move |request| {
+    let address = serve(Some(ca.server_config()), move |request| {
         let reviews = shared.clone();
         async move {
             assert_eq!((request.uri().path(), request.headers()["authorization"].to_str().unwrap()), ("/review", "Bearer own"));
@@ -31,17 +31,17 @@ async fn webhook(version: &str, decide: fn(&Value) -> Value) -> (ReviewSettings,
             match decide(&review["spec"]) {
                 _ if review.at("spec.token").text().starts_with("slow") => std::future::pending().await,
                 _ if review.at("spec.token") == "busy" => {
-                    let mut busy = answer(429, "");
+                    let mut busy = respond(429, "");
                     busy.headers_mut().insert("retry-after", "60".parse().unwrap());
                     busy
                 }
-                Value::Null => answer(500, body),
-                status => answer(201, json!({ "status": status }).to_string()),
+                Value::Null => respond(500, body),
+                status => respond(201, json!({ "status": status }).to_string()),
             }
         }
     })
     .await;
-    let trusted = file(&authority.certificate);
+    let trusted = file(&ca.certificate);
     let kubeconfig = file(&format!(
         "current-context: w\ncontexts: [{{name: w, context: {{cluster: c, user: u}}}}]\nusers: [{{name: u, user: {{token: own}}}}]\n\
          clusters: [{{name: c, cluster: {{server: 'https://{address}/review', certificate-authority: {:?}}}}}]",

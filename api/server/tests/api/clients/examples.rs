@@ -8,7 +8,7 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 
 use crate::{
     aggregation,
-    support::{Authority, program::Program},
+    support::{CertificateAuthority, program::Program},
 };
 
 #[tokio::test]
@@ -110,16 +110,16 @@ async fn an_operator_on_kopf_registers_and_answers_both_kinds_of_webhook() {
 
 #[tokio::test]
 async fn the_aggregated_server_greets_the_caller() {
-    let authority = Authority::new();
-    let server = aggregation::cluster(&authority).await;
+    let ca = CertificateAuthority::new();
+    let server = aggregation::cluster(&ca).await;
     server
         .until("/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication", |map| map["kind"] == "ConfigMap")
         .await;
-    let kubectl = Program::kubectl_for(server, &authority).await;
+    let kubectl = Program::kubectl_for(server, &ca).await;
     kubectl.run("create serviceaccount greetings").await;
     kubectl.run("apply --dry-run=server -f examples/aggregated/greetings.yaml").await;
-    aggregation::register(&kubectl.server, "v1.hello.example.com", &authority).await;
-    let (certificate, key) = authority.issue("greetings", None, &["s.default.svc"], ExtendedKeyUsagePurpose::ServerAuth);
+    aggregation::register(&kubectl.server, "v1.hello.example.com", &ca).await;
+    let (certificate, key) = ca.issue("greetings", None, &["s.default.svc"], ExtendedKeyUsagePurpose::ServerAuth);
     kubectl.file("tls.crt", &certificate);
     kubectl.file("tls.key", &key);
     let lines_of = |program: &Program, arguments: &str| {

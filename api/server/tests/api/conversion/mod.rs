@@ -9,8 +9,8 @@ use http::Method;
 use serde_json::{Value, json};
 use trireme_schema::json::Json;
 
-use self::webhook::{Cluster, DEFINITION, V1, V2, bundle, site, until, versions};
-use crate::support::{Authority, Reply};
+use self::webhook::{CRD, Cluster, V1, V2, bundle, site, until, versions};
+use crate::support::{CertificateAuthority, Reply};
 
 const CLIENT_CONFIG: &str = "spec.conversion.webhook.clientConfig";
 
@@ -244,14 +244,14 @@ async fn a_webhook_changes_no_metadata_but_labels_and_annotations() {
 }
 
 #[tokio::test]
-async fn an_unreachable_webhook_is_reported_and_its_definition_can_be_deleted() {
+async fn an_unreachable_webhook_is_reported_and_its_crd_can_be_deleted() {
     let cluster @ Cluster { server, port, .. } = &Cluster::start().await;
     cluster.create_v1("a", "h:1").await;
     cluster.redefine("spec.versions", versions("v2")).await;
     for (config, expected) in [
         (json!({ "url": format!("https://127.0.0.1:{port}") }), "404 Not Found: no such page"),
         (
-            json!({ "caBundle": bundle(&Authority::new()) }),
+            json!({ "caBundle": bundle(&CertificateAuthority::new()) }),
             "tls: failed to verify certificate: x509: certificate signed by unknown authority",
         ),
         (json!({ "caBundle": null }), "tls: failed to verify certificate: x509: certificate signed by unknown authority"),
@@ -261,8 +261,8 @@ async fn an_unreachable_webhook_is_reported_and_its_definition_can_be_deleted() 
         let reply = server.get(V2).await;
         assert!(reply.code == 500 && reply.message().contains(expected), "{}", reply.message());
     }
-    server.delete(DEFINITION).await;
-    until(async || server.get(DEFINITION).await.code == 404).await;
+    server.delete(CRD).await;
+    until(async || server.get(CRD).await.code == 404).await;
 }
 
 #[tokio::test]

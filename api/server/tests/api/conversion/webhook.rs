@@ -12,11 +12,11 @@ use tokio::net::{TcpListener, TcpStream};
 use trireme_schema::json::Json;
 
 use crate::support::{
-    Authority, TestServer,
-    http::{Answer, answer, serve, start_agent},
+    CertificateAuthority, TestServer,
+    http::{MockResponse, respond, serve, start_agent},
 };
 
-pub const DEFINITION: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/sites.example.com";
+pub const CRD: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/sites.example.com";
 pub const V1: &str = "/apis/example.com/v1/namespaces/default/sites";
 pub const V2: &str = "/apis/example.com/v2/namespaces/default/sites";
 
@@ -26,7 +26,7 @@ pub struct Webhook {
     /// The number of objects in each request.
     pub calls: Vec<usize>,
     pub hangs: bool,
-    /// A path in the answer and its false value. `object.` stands for each converted object.
+    /// A path in the response and its false value. `object.` stands for each converted object.
     pub lie: Option<(&'static str, Value)>,
 }
 
@@ -38,17 +38,17 @@ pub struct Cluster {
 
 impl Cluster {
     pub async fn start() -> Self {
-        let authority = Authority::new();
-        let server = TestServer::with_pod_on_node(&authority, start_agent(&authority, "n1").await).await.leading();
+        let ca = CertificateAuthority::new();
+        let server = TestServer::with_pod_on_node(&ca, start_agent(&ca, "n1").await).await.leading();
         let webhook = Arc::default();
-        let port = listen(&authority, Arc::clone(&webhook)).await;
-        let config = json!({ "url": format!("https://localhost:{port}/convert"), "caBundle": bundle(&authority) });
-        let definition = json!({ "metadata": { "name": "sites.example.com" }, "spec": {
+        let port = listen(&ca, Arc::clone(&webhook)).await;
+        let config = json!({ "url": format!("https://localhost:{port}/convert"), "caBundle": bundle(&ca) });
+        let crd = json!({ "metadata": { "name": "sites.example.com" }, "spec": {
             "group": "example.com", "scope": "Namespaced", "names": { "plural": "sites", "kind": "Site" },
             "versions": versions("v1"),
             "conversion": { "strategy": "Webhook", "webhook": { "clientConfig": config, "conversionReviewVersions": ["v9", "v1"] } },
         } });
-        let created = server.post(DEFINITION.trim_end_matches("/sites.example.com"), &definition).await;
+        let created = server.post(CRD.trim_end_matches("/sites.example.com"), &crd).await;
         assert_eq!((created.code, created.headers.get("warning")), (201, None), "{}", created.message());
         until(async || server.get(V1).await.code == 200).await;
         Self { server, webhook, port }
@@ -57,10 +57,10 @@ impl Cluster {
     pub async fn redefine(&self, path: &str, value: Value) {
         let mut patch = json!({});
         patch.set(path, value);
-        let patched = self.server.patch(DEFINITION, "merge", &patch).await;
+        let patched = self.server.patch(CRD, "merge", &patch).await;
         assert_eq!(patched.code, 200, "{}", patched.message());
         // A read waits until the catalogue has the change.
-        self.server.get(DEFINITION).await;
+        self.server.get(CRD).await;
     }
 
     pub async fn create_v1(&self, name: &str, host_port: &str) {
@@ -82,8 +82,8 @@ pub async fn until(holds: impl AsyncFn() -> bool) {
     tokio::time::timeout(Duration::from_secs(20), waiting).await.expect("it holds in time");
 }
 
-pub fn bundle(authority: &Authority) -> String {
-    STANDARD.encode(&authority.certificate)
+pub fn bundle(ca: &CertificateAuthority) -> String {
+    STANDARD.encode(&ca.certificate)
 }
 
 pub fn site(version: &str, name: &str, mut fields: Value) -> Value {
@@ -108,9 +108,9 @@ pub fn versions(stored: &str) -> Value {
 }
 
 /// Serves behind a relay that counts the connections.
-async fn listen(authority: &Authority, webhook: Arc<Mutex<Webhook>>) -> u16 {
+async fn listen(ca: &CertificateAuthority, webhook: Arc<Mutex<Webhook>>) -> u16 {
     let shared = webhook.clone();
-    let address = serve(Some(authority.server_config()), move |request| review(shared.clone(), request)).await;
+    let address = serve(Some(ca.server_config()), move |request| review(shared.clone(), request)).await;
     let relay = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let port = relay.local_addr().expect("an address").port();
     tokio::spawn(async move {
@@ -124,9 +124,9 @@ async fn listen(authority: &Authority, webhook: Arc<Mutex<Webhook>>) -> u16 {
     port
 }
 
-async fn review(webhook: Arc<Mutex<Webhook>>, request: Request<Incoming>) -> Answer {
+async fn review(webhook: Arc<Mutex<Webhook>>, request: Request<Incoming>) -> MockResponse {
     if request.uri() != "/convert?timeout=30s" {
-        return answer(404, "no such page");
+        return respond(404, "no such page");
     }
     let body = request.into_body().collect().await.expect("a body").to_bytes();
     let mut review: Value = serde_json::from_slice(&body).expect("JSON");
@@ -145,7 +145,7 @@ async fn review(webhook: Arc<Mutex<Webhook>>, request: Request<Incoming>) -> Ans
             None => review.set(path, value),
         }
     }
-    answer(200, review.to_string())
+    respond(200, review.to_string())
 }
 
 /// Leaves the fields of the other version for the server to prune.

@@ -1,5 +1,5 @@
-//! The same requests pass through each of many sets of webhooks and policies. The answers, their warnings and the reviews that the
-//! webhooks get must be those of kube-apiserver. Only digests are kept; record again to see a difference in full.
+//! The same requests pass through each of many sets of webhooks and policies. The responses, their warnings and the reviews that
+//! the webhooks get must be those of kube-apiserver. Only digests are kept; record again to see a difference in full.
 
 use std::{fs, time::Duration};
 
@@ -27,7 +27,7 @@ fn creation(object: &Value, cases: &Value, webhook: &Webhook) -> Value {
     json!({ "create": object })
 }
 
-/// For each set, the answers to the requests.
+/// For each set, the responses to the requests.
 async fn run(peer: Peer, cases: &Value, delay: Duration) -> Vec<Vec<Value>> {
     let webhook = Webhook::start().await;
     let mut session = Session::start(peer).await;
@@ -38,21 +38,21 @@ async fn run(peer: Peer, cases: &Value, delay: Duration) -> Vec<Vec<Value>> {
     for set in cases["sets"].items() {
         let creations: Vec<Value> = set["objects"].items().iter().map(|object| creation(object, cases, &webhook)).collect();
         for step in cases["each"].items().iter().chain(&creations) {
-            let (code, answer) = session.step(step).await;
-            assert_eq!(code, 201, "{answer}");
+            let (code, response) = session.step(step).await;
+            assert_eq!(code, 201, "{response}");
         }
         tokio::time::sleep(delay).await;
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for request in cases["requests"].items() {
             let mut request = request.clone();
             request.set("as", json!({ "user": "ann", "group": ["testers"], "extra-team": "red" }));
             let (code, mut body) = session.step(&request).await;
             let warnings = body.remove_at("all-warnings");
             let mut reviews = std::mem::take(&mut *webhook.reviews.lock());
-            let mut answer = comparable(code, body);
+            let mut response = comparable(code, body);
             if set.has("wording") {
-                answer.remove_at("message");
-                answer.items_mut("causes").iter_mut().for_each(|cause| cause[2] = Value::Null);
+                response.remove_at("message");
+                response.items_mut("causes").iter_mut().for_each(|cause| cause[2] = Value::Null);
             }
             // Kubernetes gives a Binding managed fields, although it is never stored.
             for binding in reviews.iter_mut().filter(|seen| seen.at("review.request.subResource") == "binding") {
@@ -61,11 +61,11 @@ async fn run(peer: Peer, cases: &Value, delay: Duration) -> Vec<Vec<Value>> {
             reviews.iter_mut().for_each(|review| *review = comparable(200, review.take())["object"].take());
             // Both servers call a webhook again when they repeat a write.
             reviews.dedup();
-            answer.set("reviews", reviews);
-            answer.set("warnings", warnings);
-            answers.push(answer);
+            response.set("reviews", reviews);
+            response.set("warnings", warnings);
+            responses.push(response);
         }
-        all.push(answers);
+        all.push(responses);
         for creation in &creations {
             session.step(&json!({ "use": creation["create"] })).await;
             assert_eq!(session.step(&json!({ "delete": {} })).await.0, 200);
@@ -81,26 +81,26 @@ async fn run(peer: Peer, cases: &Value, delay: Duration) -> Vec<Vec<Value>> {
 
 #[tokio::test]
 async fn webhooks_and_policies() {
-    let folder = std::env::current_dir().unwrap().join("tests/api/parity");
-    let cases = parse_yaml(&fs::read(folder.join("cases/admission.yaml")).expect("cases")).expect("YAML").value;
-    let (path, mut in_full) = (folder.join("answers/admission.txt"), Vec::new());
+    let dir = std::env::current_dir().unwrap().join("tests/api/parity");
+    let cases = parse_yaml(&fs::read(dir.join("cases/admission.yaml")).expect("cases")).expect("YAML").value;
+    let (path, mut in_full) = (dir.join("answers/admission.txt"), Vec::new());
     if let Some(reference) = Peer::reference().await {
         // kube-apiserver reads its policies once a second.
         in_full = run(reference, &cases, Duration::from_millis(1500)).await;
-        let lines = in_full.iter().map(|answers| answers.iter().map(digest).collect::<Vec<_>>().join(" ") + "\n");
-        fs::write(&path, lines.collect::<String>()).expect("the answers are written");
+        let lines = in_full.iter().map(|responses| responses.iter().map(digest).collect::<Vec<_>>().join(" ") + "\n");
+        fs::write(&path, lines.collect::<String>()).expect("the responses are written");
     }
-    let recorded = fs::read_to_string(path).expect("recorded answers");
+    let recorded = fs::read_to_string(path).expect("recorded responses");
     let (sets, requests) = (cases["sets"].items(), cases["requests"].items());
-    assert_eq!(recorded.split_whitespace().count(), sets.len() * requests.len(), "record the answers again");
+    assert_eq!(recorded.split_whitespace().count(), sets.len() * requests.len(), "record the responses again");
 
     let (server, mut report) = (TestServer::start().await.leading_without_controllers(), String::new());
-    for (number, (answers, line)) in
+    for (number, (responses, line)) in
         run(Peer(server.client()), &cases, Duration::ZERO).await.iter().zip(recorded.lines()).enumerate()
     {
-        for (at, _) in line.split(' ').enumerate().filter(|(at, expected)| digest(&answers[*at]) != *expected) {
+        for (at, _) in line.split(' ').enumerate().filter(|(at, expected)| digest(&responses[*at]) != *expected) {
             let found =
-                in_full.get(number).map(|real| differences(&json!({}), real[at].clone(), answers[at].clone()).join("\n  "));
+                in_full.get(number).map(|real| differences(&json!({}), real[at].clone(), responses[at].clone()).join("\n  "));
             report += &format!(
                 "\n{}, step {}: {:.100}\n  {}",
                 sets[number]["name"],

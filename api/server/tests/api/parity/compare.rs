@@ -1,4 +1,4 @@
-//! What of two answers is compared.
+//! What of two responses is compared.
 
 use std::{collections::BTreeSet, sync::LazyLock};
 
@@ -22,7 +22,7 @@ static AGE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"^\d+s$|\b\d+y(\d+d)?
 /// A struct, a list, a diff or an unset value in a message. Kubernetes prints its internal types.
 static DUMP: LazyLock<Regex> = LazyLock::new(|| Regex::new(r#"value: ([\[{].*[\]}]|null|"")|\n(?s).*"#).unwrap());
 
-/// An answer without what differs from run to run.
+/// A response without what differs from run to run.
 pub fn comparable(code: u16, mut body: Value) -> Value {
     mask(&mut body);
     if body["kind"] == "Status" && body["status"] == "Failure" {
@@ -74,31 +74,33 @@ fn mask(value: &mut Value) {
     }
 }
 
-/// The differences between two answers that the step does not explain.
+/// The differences between two responses that the step does not explain.
 pub fn differences(step: &Value, mut expected: Value, mut actual: Value) -> Vec<String> {
     if expected == actual {
         let excuses = ["differs", "wording"].into_iter().filter(|excuse| step.has(excuse));
-        return excuses.map(|excuse| format!("the answers are the same; remove `{excuse}`")).collect();
+        return excuses.map(|excuse| format!("the responses are the same; remove `{excuse}`")).collect();
     }
     assert_eq!(step.has("ignore"), step.has("because"), "`ignore` needs `because`: {step}");
-    for answer in [&mut expected, &mut actual] {
+    for response in [&mut expected, &mut actual] {
         for path in step["ignore"].texts() {
-            answer.remove_at(&format!("object.{path}"));
-            answer
+            response.remove_at(&format!("object.{path}"));
+            response
                 .at_mut("causes")
                 .and_then(Value::as_array_mut)
                 .into_iter()
                 .for_each(|causes| causes.retain(|cause| !cause[0].text().ends_with(path)));
-            answer.items_mut("object.items").iter_mut().for_each(|item| drop(item.remove_at(path)));
+            response.items_mut("object.items").iter_mut().for_each(|item| drop(item.remove_at(path)));
         }
         if step["without-dumps"].flag() {
-            let causes =
-                answer.items_mut("causes").iter().map(|cause| json!([cause[0], cause[1], DUMP.replace_all(cause[2].text(), "")]));
-            answer["causes"] = causes.collect();
+            let causes = response
+                .items_mut("causes")
+                .iter()
+                .map(|cause| json!([cause[0], cause[1], DUMP.replace_all(cause[2].text(), "")]));
+            response["causes"] = causes.collect();
         }
         if step.has("wording") {
-            answer.remove_at("message");
-            answer.items_mut("causes").iter_mut().for_each(|cause| cause[2] = Value::Null);
+            response.remove_at("message");
+            response.items_mut("causes").iter_mut().for_each(|cause| cause[2] = Value::Null);
         }
     }
     let mut found = Vec::new();

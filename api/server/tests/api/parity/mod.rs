@@ -1,4 +1,4 @@
-//! The same requests get the same answers as from kube-apiserver. See `README.md`.
+//! The same requests get the same responses as from kube-apiserver. See `README.md`.
 
 mod admission;
 pub mod compare;
@@ -28,7 +28,7 @@ macro_rules! case_files {
 
 case_files! {
     admission_registration alpha_groups alpha_pods apply auth authorization autoscaling cluster_settings core_kinds custom_objects
-    definitions devices evictions jobs networking optional_plugins plugins pod_security pod_spec pods quotas requests resize service_accounts
+    crds devices evictions jobs networking optional_plugins plugins pod_security pod_spec pods quotas requests resize service_accounts
     storage workloads yaml_bodies
 }
 
@@ -48,24 +48,24 @@ async fn check_file(name: &str) {
     check(name, parse_yaml(&fs::read(path).expect("a file of cases")).expect("YAML").value.items()).await;
 }
 
-/// Runs steps, and compares the answers with those that were recorded under this name.
+/// Runs steps, and compares the responses with those that were recorded under this name.
 pub async fn check(name: &str, steps: &[Value]) {
     let path = std::env::current_dir().unwrap().join(format!("tests/api/parity/answers/{name}.jsonl"));
     if let Some(reference) = Peer::reference().await {
-        let lines: String = Session::run(reference, steps).await.iter().map(|answer| format!("{answer}\n")).collect();
-        fs::write(&path, lines).expect("the answers are written");
+        let lines: String = Session::run(reference, steps).await.iter().map(|response| format!("{response}\n")).collect();
+        fs::write(&path, lines).expect("the responses are written");
     }
-    let recorded = fs::read_to_string(path).expect("recorded answers");
-    assert_eq!(recorded.lines().count(), steps.len(), "the steps have changed; record the answers again");
+    let recorded = fs::read_to_string(path).expect("recorded responses");
+    assert_eq!(recorded.lines().count(), steps.len(), "the steps have changed; record the responses again");
     let server = match name {
         "optional_plugins" => with_optional_plugins().await,
         _ if name.starts_with("alpha") => TestServer::with_all_kinds_of_1_36().await,
         _ => TestServer::as_in_1_36().await,
     };
     let server = server.leading_without_controllers();
-    let answers = Session::run(Peer(server.client()), steps).await;
+    let responses = Session::run(Peer(server.client()), steps).await;
     let mut report = String::new();
-    for (number, ((step, expected), actual)) in steps.iter().zip(recorded.lines()).zip(answers).enumerate() {
+    for (number, ((step, expected), actual)) in steps.iter().zip(recorded.lines()).zip(responses).enumerate() {
         let differences = compare::differences(step, serde_json::from_str(expected).expect("JSON"), actual);
         if !differences.is_empty() {
             report += &format!("\nstep {}: {:.200}\n  {}\n", number + 1, step.to_string(), differences.join("\n  "));

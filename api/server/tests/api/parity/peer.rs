@@ -36,7 +36,7 @@ impl Peer {
         Self(kube::Client::new(tower::service_fn(send), "default"))
     }
 
-    /// The code and the body of the answer. `types` are those of the request's body and of the answer.
+    /// The code and the body of the response. `types` are those of the request's body and of the response.
     pub async fn send(&self, method: &str, path: &str, types: (&str, &str), body: &Value) -> (u16, Value) {
         let body = match body {
             Value::Null => String::new(),
@@ -45,7 +45,7 @@ impl Peer {
         };
         let request = Request::builder().method(method).uri(path).header("content-type", types.0).header("accept", types.1);
         let request = request.header("user-agent", "parity/1").body(body.into_bytes().into()).expect("a request");
-        let (parts, body) = self.0.send(request).await.expect("an answer").into_parts();
+        let (parts, body) = self.0.send(request).await.expect("a response").into_parts();
         let body = body.collect().await.expect("a body").to_bytes();
         let mut body: Value = serde_json::from_slice(&body).unwrap_or_else(|_| String::from_utf8_lossy(&body).into());
         let warnings = || parts.headers.get_all("warning").iter().filter_map(|warning| warning.to_str().ok());

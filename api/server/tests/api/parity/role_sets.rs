@@ -40,8 +40,8 @@ async fn create_objects(peer: &Peer, sets: &[RoleSet]) {
         json!(["clusterrolebindings", { "metadata": metadata, "roleRef": role, "subjects": [{ "kind": "Group", "name": "authors" }] }]),
     ];
     for pair in shared.iter().chain(sets.iter().flat_map(|set| &set.objects)) {
-        let (code, answer) = peer.json("POST", &format!("{RBAC}/{}", pair[0].text()), &pair[1]).await;
-        assert_eq!(code, 201, "{answer}");
+        let (code, response) = peer.json("POST", &format!("{RBAC}/{}", pair[0].text()), &pair[1]).await;
+        assert_eq!(code, 201, "{response}");
     }
 }
 
@@ -52,15 +52,15 @@ async fn decide(peer: Peer, sets: &[RoleSet]) -> Vec<Vec<String>> {
     for (number, set) in sets.iter().enumerate() {
         let mut line = Vec::new();
         for spec in &set.reviews {
-            let (code, answer) =
+            let (code, response) =
                 peer.json("POST", "/apis/authorization.k8s.io/v1/subjectaccessreviews", &json!({ "spec": spec })).await;
-            assert_eq!(code, 201, "{answer}");
-            line.push(if answer.at("status.allowed").flag() { "y" } else { "n" }.to_owned());
+            assert_eq!(code, 201, "{response}");
+            line.push(if response.at("status.allowed").flag() { "y" } else { "n" }.to_owned());
         }
         let ann = peer.impersonating(&json!({ "user": format!("ann{number}"), "group": [format!("dev{number}"), "authors"] }));
         for pair in &set.grants {
-            let (code, answer) = ann.json("POST", &format!("{RBAC}/{}?dryRun=All", pair[0].text()), &pair[1]).await;
-            line.push(if code == 201 { code.to_string() } else { digest(&comparable(code, answer)) });
+            let (code, response) = ann.json("POST", &format!("{RBAC}/{}?dryRun=All", pair[0].text()), &pair[1]).await;
+            line.push(if code == 201 { code.to_string() } else { digest(&comparable(code, response)) });
         }
         lines.push(line);
     }
@@ -69,18 +69,18 @@ async fn decide(peer: Peer, sets: &[RoleSet]) -> Vec<Vec<String>> {
 
 #[tokio::test]
 async fn decisions() {
-    let folder = std::env::current_dir().unwrap().join("tests/api/parity");
-    let templates = parse_yaml(&fs::read(folder.join("cases/role_sets.yaml")).expect("templates")).expect("YAML").value;
-    let (mut dice, path) = (Dice(1), folder.join("answers/role_sets.txt"));
+    let dir = std::env::current_dir().unwrap().join("tests/api/parity");
+    let templates = parse_yaml(&fs::read(dir.join("cases/role_sets.yaml")).expect("templates")).expect("YAML").value;
+    let (mut dice, path) = (Dice(1), dir.join("answers/role_sets.txt"));
     let sets: Vec<RoleSet> = (0..SETS).map(|number| generate(&mut dice, &templates, number)).collect();
     if let Some(reference) = Peer::reference().await {
         let lines: String = decide(reference, &sets).await.iter().map(|line| line.join(" ") + "\n").collect();
-        fs::write(&path, lines).expect("the answers are written");
+        fs::write(&path, lines).expect("the responses are written");
     }
-    let (recorded, server) = (fs::read_to_string(path).expect("recorded answers"), TestServer::start().await);
-    assert_eq!(recorded.lines().count(), SETS, "record the answers again");
+    let (recorded, server) = (fs::read_to_string(path).expect("recorded responses"), TestServer::start().await);
+    assert_eq!(recorded.lines().count(), SETS, "record the responses again");
     for ((set, line), expected) in sets.iter().zip(decide(Peer(server.client()), &sets).await).zip(recorded.lines()) {
-        assert_eq!(expected.split(' ').count(), line.len(), "record the answers again");
+        assert_eq!(expected.split(' ').count(), line.len(), "record the responses again");
         for ((request, actual), expected) in set.reviews.iter().chain(&set.grants).zip(line).zip(expected.split(' ')) {
             assert_eq!(actual, expected, "{request}\nwith {}", json!(set.objects));
         }

@@ -1,5 +1,5 @@
 //! Three managers apply, force, update and patch in generated sequences. Objects, owners and conflicts must be those of
-//! kube-apiserver. Only the code and a digest of each answer are kept; record again to see a difference in full.
+//! kube-apiserver. Only the code and a digest of each response are kept; record again to see a difference in full.
 
 use std::fs;
 
@@ -13,7 +13,7 @@ use crate::support::TestServer;
 const SEQUENCES: usize = 300;
 const WRITES_PER_SEQUENCE: usize = 8;
 
-/// A linear congruential generator. The numbers of `rand` may change with its version, and the recorded answers depend on them.
+/// A linear congruential generator. The numbers of `rand` may change with its version, and the recorded responses depend on them.
 pub struct Dice(pub u64);
 
 impl Dice {
@@ -86,46 +86,49 @@ fn verbs_of(kind: &Value, part: &str) -> &'static [(&'static str, &'static str)]
     }
 }
 
-pub fn digest(answer: &Value) -> String {
+pub fn digest(response: &Value) -> String {
     // Kubernetes prints a duplicate Service port with the field names of its internal Go type.
-    let mut answer = answer.clone();
-    answer
+    let mut response = response.clone();
+    response
         .items_mut("causes")
         .iter_mut()
         .filter(|cause| cause[1] == "FieldValueDuplicate")
         .for_each(|cause| cause[2] = Value::Null);
-    let hash: String = Sha256::digest(answer.to_string())[..4].iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("{}:{hash}", answer["code"])
+    let hash: String = Sha256::digest(response.to_string())[..4].iter().map(|byte| format!("{byte:02x}")).collect();
+    format!("{}:{hash}", response["code"])
 }
 
-/// The answers of each sequence.
+/// The responses of each sequence.
 async fn run(peer: Peer, sequences: &[Vec<Value>]) -> Vec<Vec<Value>> {
-    let mut answers = Session::run(peer, &sequences.concat()).await.into_iter();
-    sequences.iter().map(|steps| answers.by_ref().take(steps.len()).collect()).collect()
+    let mut responses = Session::run(peer, &sequences.concat()).await.into_iter();
+    sequences.iter().map(|steps| responses.by_ref().take(steps.len()).collect()).collect()
 }
 
 #[tokio::test]
 async fn three_managers() {
-    let folder = std::env::current_dir().unwrap().join("tests/api/parity");
-    let cases = parse_yaml(&fs::read(folder.join("cases/sequences.yaml")).expect("templates")).expect("YAML").value;
+    let dir = std::env::current_dir().unwrap().join("tests/api/parity");
+    let cases = parse_yaml(&fs::read(dir.join("cases/sequences.yaml")).expect("templates")).expect("YAML").value;
     let (mut dice, mut sequences) = (Dice(1), vec![cases["setup"].items().to_vec()]);
     let kinds = cases["kinds"].items().iter().cycle().take(SEQUENCES);
     sequences.extend(kinds.enumerate().map(|(number, kind)| sequence(&mut dice, kind, &format!("s{number}"))));
 
-    let (path, mut in_full) = (folder.join("answers/sequences.txt"), Vec::new());
+    let (path, mut in_full) = (dir.join("answers/sequences.txt"), Vec::new());
     if let Some(reference) = Peer::reference().await {
         in_full = run(reference, &sequences).await;
-        let lines = in_full.iter().map(|answers| answers.iter().map(digest).collect::<Vec<_>>().join(" ") + "\n");
-        fs::write(&path, lines.collect::<String>()).expect("the answers are written");
+        let lines = in_full.iter().map(|responses| responses.iter().map(digest).collect::<Vec<_>>().join(" ") + "\n");
+        fs::write(&path, lines.collect::<String>()).expect("the responses are written");
     }
-    let recorded = fs::read_to_string(path).expect("recorded answers");
-    assert!(recorded.lines().map(|line| line.split(' ').count()).eq(sequences.iter().map(Vec::len)), "record the answers again");
+    let recorded = fs::read_to_string(path).expect("recorded responses");
+    assert!(
+        recorded.lines().map(|line| line.split(' ').count()).eq(sequences.iter().map(Vec::len)),
+        "record the responses again"
+    );
 
     let (server, mut report) = (TestServer::start().await.leading_without_controllers(), String::new());
-    for (number, (answers, line)) in run(Peer(server.client()), &sequences).await.iter().zip(recorded.lines()).enumerate() {
-        if let Some(at) = answers.iter().zip(line.split(' ')).position(|(answer, expected)| digest(answer) != expected) {
+    for (number, (responses, line)) in run(Peer(server.client()), &sequences).await.iter().zip(recorded.lines()).enumerate() {
+        if let Some(at) = responses.iter().zip(line.split(' ')).position(|(response, expected)| digest(response) != expected) {
             let step = &sequences[number][at];
-            let found = in_full.get(number).map(|real| differences(step, real[at].clone(), answers[at].clone()).join("\n  "));
+            let found = in_full.get(number).map(|real| differences(step, real[at].clone(), responses[at].clone()).join("\n  "));
             report += &format!("\nline {}, step {}: {step}\n  {}\n", number + 1, at + 1, found.unwrap_or_default());
         }
     }

@@ -34,16 +34,16 @@ pub struct Session {
 }
 
 impl Session {
-    /// The answers to the steps, in the form in which they are compared.
+    /// The responses to the steps, in the form in which they are compared.
     pub async fn run(peer: Peer, steps: &[Value]) -> Vec<Value> {
         let mut session = Self::start(peer).await;
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for step in steps {
             let (code, mut body) = session.step(step).await;
             body.remove_at("all-warnings");
-            answers.push(comparable(code, body));
+            responses.push(comparable(code, body));
         }
-        answers
+        responses
     }
 
     pub async fn start(peer: Peer) -> Self {
@@ -125,18 +125,18 @@ impl Session {
         path.trim_end_matches('/').to_owned()
     }
 
-    /// Also returns when the names of the definition are refused.
+    /// Also returns when the names of the CRD are refused.
     async fn wait_until_established(&self, step: &Value) {
         let is_final = |condition: &Value| {
             matches!((condition["type"].text(), condition["status"].text()), ("Established", "True") | ("NamesAccepted", "False"))
         };
         for _ in 0..1000 {
-            let (code, definition) = self.peer.json("GET", &self.path(step), &Value::Null).await;
+            let (code, crd) = self.peer.json("GET", &self.path(step), &Value::Null).await;
             tokio::time::sleep(Duration::from_millis(20)).await;
-            if code == 404 || definition.at("status.conditions").items().iter().any(is_final) {
+            if code == 404 || crd.at("status.conditions").items().iter().any(is_final) {
                 return;
             }
         }
-        panic!("the definition is not established: {step}");
+        panic!("the CRD is not established: {step}");
     }
 }

@@ -52,11 +52,11 @@ async fn a_secret_without_its_account_is_deleted() {
     create(&server, &other, opaque).await;
     for orphan in [secret("missing", ""), secret("robot", "of-an-earlier-robot")] {
         create(&server, SECRET, orphan).await;
-        server.until(SECRET, |answer| answer["code"] == 404).await;
+        server.until(SECRET, |response| response["code"] == 404).await;
     }
     create(&server, SECRET, secret("robot", "")).await;
     entry(&server, "token").await;
     server.delete(ACCOUNT).await;
-    server.until(SECRET, |answer| answer["code"] == 404).await;
+    server.until(SECRET, |response| response["code"] == 404).await;
     assert_eq!(server.get(&other).await.code, 200);
 }

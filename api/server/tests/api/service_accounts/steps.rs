@@ -38,16 +38,16 @@ pub async fn create(server: &TestServer, path: &str, mut object: Value) -> Value
 }
 
 pub async fn issue(server: &TestServer, spec: Value) -> String {
-    let answer = server.post(&format!("{ACCOUNT}/token"), &json!({ "spec": spec })).await;
-    assert_eq!(answer.code, 201, "{}", answer.message());
-    answer.json().at("status.token").text().to_owned()
+    let response = server.post(&format!("{ACCOUNT}/token"), &json!({ "spec": spec })).await;
+    assert_eq!(response.code, 201, "{}", response.message());
+    response.json().at("status.token").text().to_owned()
 }
 
 pub async fn accepts(server: &TestServer, token: &str) -> bool {
     let header = format!("Bearer {token}");
-    let answer = server.send_as(RequestContext::anonymous(), Method::GET, "/api", &[("authorization", &header)], "").await;
-    assert!(answer.code == 200 || (answer.code, answer.message().as_str()) == (401, "Unauthorized"), "{}", answer.json());
-    answer.code == 200
+    let response = server.send_as(RequestContext::anonymous(), Method::GET, "/api", &[("authorization", &header)], "").await;
+    assert!(response.code == 200 || (response.code, response.message().as_str()) == (401, "Unauthorized"), "{}", response.json());
+    response.code == 200
 }
 
 /// The same, once the server's caches have all earlier writes.

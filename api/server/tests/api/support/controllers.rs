@@ -1,4 +1,4 @@
-//! The controllers that keep roles, storage, devices, address ranges, tokens and signing requests, each with its own rights.
+//! The controllers that keep roles, storage, devices, address ranges, tokens and signing requests, each with its own permissions.
 
 use std::sync::Arc;
 

@@ -13,9 +13,9 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use super::{Authority, TestServer};
+use super::{CertificateAuthority, TestServer};
 
-pub type Answer = Response<Full<Bytes>>;
+pub type MockResponse = Response<Full<Bytes>>;
 
 /// Serves on a free port of this machine.
 pub async fn serve<Handling>(
@@ -23,7 +23,7 @@ pub async fn serve<Handling>(
     handle: impl Fn(Request<Incoming>) -> Handling + Clone + Send + Sync + 'static,
 ) -> SocketAddr
 where
-    Handling: Future<Output = Answer> + Send + 'static,
+    Handling: Future<Output = MockResponse> + Send + 'static,
 {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
@@ -48,21 +48,21 @@ where
 async fn serve_connection<Stream, Handling>(stream: Stream, handle: impl Fn(Request<Incoming>) -> Handling)
 where
     Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    Handling: Future<Output = Answer>,
+    Handling: Future<Output = MockResponse>,
 {
     let service = service_fn(|request| async { Ok::<_, Infallible>(handle(request).await) });
     // Clients may close their connections at any time.
     let _ = server::Builder::new().serve_connection(TokioIo::new(stream), service).with_upgrades().await;
 }
 
-pub fn answer(code: u16, body: impl Into<Bytes>) -> Answer {
-    Response::builder().status(code).body(Full::new(body.into())).expect("an answer")
+pub fn respond(code: u16, body: impl Into<Bytes>) -> MockResponse {
+    Response::builder().status(code).body(Full::new(body.into())).expect("a response")
 }
 
 /// Accepts an upgrade. Then sends one line with the request, and everything that the client sends.
-pub fn echo(mut request: Request<Incoming>) -> Answer {
+pub fn echo(mut request: Request<Incoming>) -> MockResponse {
     let line = format!("{} {}\n", request.method(), request.uri());
-    let mut accepted = answer(101, "");
+    let mut accepted = respond(101, "");
     for name in [header::CONNECTION, header::UPGRADE, header::SEC_WEBSOCKET_PROTOCOL] {
         accepted.headers_mut().extend(request.headers().get(&name).cloned().map(|value| (name, value)));
     }
@@ -77,24 +77,24 @@ pub fn echo(mut request: Request<Incoming>) -> Answer {
 }
 
 /// The agent of a node. It answers most requests with their path, and opens connections to ports of this machine instead of pods.
-pub async fn start_agent(authority: &Authority, node: &str) -> SocketAddr {
-    let tls = authority.server_config_of(&format!("system:node:{node}"), Some("system:nodes"));
+pub async fn start_agent(ca: &CertificateAuthority, node: &str) -> SocketAddr {
+    let tls = ca.server_config_of(&format!("system:node:{node}"), Some("system:nodes"));
     serve(Some(tls), |mut request| async {
         let path = request.uri().path_and_query().map(ToString::to_string).unwrap_or_default();
         if let Some(target) = path.strip_prefix("/dial/10.1.0.7/") {
             let Ok(mut pod) = TcpStream::connect(("127.0.0.1", target.parse().expect("a port"))).await else {
-                return answer(502, "connection refused\n");
+                return respond(502, "connection refused\n");
             };
             tokio::spawn(async move {
                 let mut stream = TokioIo::new(hyper::upgrade::on(&mut request).await.expect("an upgrade"));
                 let _ = copy_bidirectional(&mut stream, &mut pod).await;
             });
-            return answer(101, "");
+            return respond(101, "");
         }
         match path {
-            path if path.contains("/b?") => answer(404, "no such container"),
+            path if path.contains("/b?") => respond(404, "no such container"),
             _ if request.headers().contains_key(header::UPGRADE) => echo(request),
-            path => answer(200, path),
+            path => respond(200, path),
         }
     })
     .await
@@ -116,16 +116,21 @@ impl Upgraded {
 }
 
 impl TestServer {
-    /// Sends an upgrade request over TLS as a member of `system:masters`. Returns the connection, or the answer that refuses it.
-    pub async fn upgrade(&self, authority: &Authority, request: http::request::Builder) -> Result<Upgraded, Response<Incoming>> {
-        let address = self.listen(authority).await;
+    /// Sends an upgrade request over TLS as a member of `system:masters`. Returns the connection, or the response that refuses
+    /// it.
+    pub async fn upgrade(
+        &self,
+        ca: &CertificateAuthority,
+        request: http::request::Builder,
+    ) -> Result<Upgraded, Response<Incoming>> {
+        let address = self.listen(ca).await;
         let stream = TcpStream::connect(address).await.expect("a connection");
-        let tls = tokio_rustls::TlsConnector::from(Arc::new(authority.client_config("admin", Some("system:masters"))));
+        let tls = tokio_rustls::TlsConnector::from(Arc::new(ca.client_config("admin", Some("system:masters"))));
         let stream = tls.connect(ServerName::try_from("localhost").expect("a name"), stream).await.expect("TLS");
         let (mut sender, connection) = client::handshake(TokioIo::new(stream)).await.expect("HTTP");
         tokio::spawn(connection.with_upgrades());
         let request = request.header("host", "localhost").body(Full::new(Bytes::new())).expect("a request");
-        let response = sender.send_request(request).await.expect("an answer");
+        let response = sender.send_request(request).await.expect("a response");
         if response.status() != 101 {
             return Err(response);
         }

@@ -78,7 +78,7 @@ impl Drop for TestServer {
     }
 }
 
-/// The answer of a server.
+/// The response of a server.
 pub struct Reply {
     pub code: u16,
     pub headers: HeaderMap,
@@ -261,11 +261,11 @@ impl TestServer {
         self.send(Method::DELETE, path, &[], "").await
     }
 
-    /// Reads a path until the answer meets a condition.
+    /// Reads a path until the response meets a condition.
     pub async fn until(&self, path: &str, condition: impl Fn(&Value) -> bool) {
         let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
-        while let Some(answer) = Some(self.get(path).await.json()).filter(|answer| !condition(answer)) {
-            assert!(tokio::time::Instant::now() < deadline, "{path} is still {answer}");
+        while let Some(response) = Some(self.get(path).await.json()).filter(|response| !condition(response)) {
+            assert!(tokio::time::Instant::now() < deadline, "{path} is still {response}");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
@@ -281,7 +281,7 @@ impl TestServer {
         }
     }
 
-    /// Defines `widgets.example.com` on a leading server, and waits until it is served. Returns the path of the definition.
+    /// Defines `widgets.example.com` on a leading server, and waits until it is served. Returns the path of the CRD.
     pub async fn define_widgets(&self, schema: Value, versions: &[&str]) -> String {
         let version = |name: &&str| json!({ "name": name, "served": true, "storage": *name == versions[0], "schema": { "openAPIV3Schema": schema } });
         let (names, versions) =
@@ -356,12 +356,12 @@ impl WatchStream {
 }
 
 /// The certificate authority of a test cluster.
-pub struct Authority {
+pub struct CertificateAuthority {
     pub certificate: String,
     pub issuer: Issuer<'static, KeyPair>,
 }
 
-impl Authority {
+impl CertificateAuthority {
     pub fn new() -> Self {
         let key = KeyPair::generate().expect("a key");
         let mut params = CertificateParams::new(Vec::new()).expect("parameters");
@@ -431,8 +431,8 @@ impl Authority {
 
 impl TestServer {
     /// A server with the pod `p` on the node `n1`, whose agent is at `agent`.
-    pub async fn with_pod_on_node(authority: &Authority, agent: SocketAddr) -> Self {
-        let tls = authority.client_config("kube-apiserver-kubelet-client", None);
+    pub async fn with_pod_on_node(ca: &CertificateAuthority, agent: SocketAddr) -> Self {
+        let tls = ca.client_config("kube-apiserver-kubelet-client", None);
         let server =
             Self::reaching_nodes(NodeClientConfig { tls, reach: NodeReach::Loopback, tunnels: Default::default() }).await;
         server.add_pod_on_node(agent).await;
@@ -460,14 +460,14 @@ impl TestServer {
     }
 
     /// Serves over TLS on a free port. Returns its address.
-    pub async fn listen(&self, authority: &Authority) -> SocketAddr {
-        self.listen_with(authority, tokio::runtime::Handle::current()).await
+    pub async fn listen(&self, ca: &CertificateAuthority) -> SocketAddr {
+        self.listen_with(ca, tokio::runtime::Handle::current()).await
     }
 
-    pub async fn listen_with(&self, authority: &Authority, node_threads: tokio::runtime::Handle) -> SocketAddr {
+    pub async fn listen_with(&self, ca: &CertificateAuthority, node_threads: tokio::runtime::Handle) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
-        let (api, tls, shutdown) = (self.api.clone(), authority.server_config(), self.shutdown.clone());
+        let (api, tls, shutdown) = (self.api.clone(), ca.server_config(), self.shutdown.clone());
         tokio::spawn(async move { api.serve(listener.into(), tls, node_threads, shutdown).await.expect("it serves") });
         address
     }

@@ -7,12 +7,12 @@ use rcgen::ExtendedKeyUsagePurpose;
 use tempfile::TempDir;
 use tokio::{process::Command, time::Instant};
 
-use super::{Authority, TestServer, empty_store};
+use super::{CertificateAuthority, TestServer, empty_store};
 
 /// How long a client may take for one step.
 pub const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A program with its own home folder. It runs there, and sees the folders `examples` and `clients` of the repository.
+/// A program with its own home directory. It runs there, and sees the directories `examples` and `clients` of the repository.
 #[derive(Clone)]
 pub struct Program {
     path: PathBuf,
@@ -24,7 +24,7 @@ pub struct Program {
 /// A file that `cargo xtask packages test` installs.
 fn in_cache(path: &str) -> PathBuf {
     let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from).or_else(|| Some(std::env::home_dir()?.join(".cache")));
-    cache.expect("a home folder").join("trireme").join(path)
+    cache.expect("a home directory").join("trireme").join(path)
 }
 
 impl Program {
@@ -32,23 +32,23 @@ impl Program {
     pub async fn kubectl() -> Self {
         // Python does not repeat a write if the server closes its connection at the same moment.
         let server = TestServer::configured(empty_store(), |config| config.connection_age = STEP_TIMEOUT).await.leading();
-        Self::kubectl_for(server, &Authority::new()).await
+        Self::kubectl_for(server, &CertificateAuthority::new()).await
     }
 
-    pub async fn kubectl_for(server: TestServer, authority: &Authority) -> Self {
-        let address = server.listen(authority).await;
-        let (certificate, key) = authority.issue("admin", Some("system:masters"), &[], ExtendedKeyUsagePurpose::ClientAuth);
+    pub async fn kubectl_for(server: TestServer, ca: &CertificateAuthority) -> Self {
+        let address = server.listen(ca).await;
+        let (certificate, key) = ca.issue("admin", Some("system:masters"), &[], ExtendedKeyUsagePurpose::ClientAuth);
         let kubeconfig = format!(
             "apiVersion: v1\nkind: Config\ncurrent-context: t\ncontexts:\n- name: t\n  context: {{cluster: t, user: t}}\n\
              clusters:\n- name: t\n  cluster:\n    server: https://{address}\n    certificate-authority-data: {}\n\
              users:\n- name: t\n  user:\n    client-certificate-data: {}\n    client-key-data: {}\n",
-            STANDARD.encode(&authority.certificate),
+            STANDARD.encode(&ca.certificate),
             STANDARD.encode(certificate),
             STANDARD.encode(key),
         );
-        let home = tempfile::tempdir().expect("a folder");
-        for (name, folder) in [("examples", "../../examples"), ("clients", "tests/api/clients")] {
-            std::os::unix::fs::symlink(std::env::current_dir().unwrap().join(folder), home.path().join(name)).expect("a link");
+        let home = tempfile::tempdir().expect("a directory");
+        for (name, dir) in [("examples", "../../examples"), ("clients", "tests/api/clients")] {
+            std::os::unix::fs::symlink(std::env::current_dir().unwrap().join(dir), home.path().join(name)).expect("a link");
         }
         let kubectl = Self { path: "kubectl".into(), home: Arc::new(home), server: Arc::new(server) };
         kubectl.file("kubeconfig", &kubeconfig);

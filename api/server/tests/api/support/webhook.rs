@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use trireme_schema::json::Json;
 
 use super::{
-    Authority,
-    http::{Answer, answer, serve},
+    CertificateAuthority,
+    http::{MockResponse, respond, serve},
 };
 
 pub struct Webhook {
@@ -24,10 +24,10 @@ pub struct Webhook {
 
 impl Webhook {
     pub async fn start() -> Self {
-        let (authority, reviews) = (Authority::new(), Arc::<Mutex<Vec<Value>>>::default());
+        let (ca, reviews) = (CertificateAuthority::new(), Arc::<Mutex<Vec<Value>>>::default());
         let kept = reviews.clone();
-        let address = serve(Some(authority.server_config()), move |request| review(kept.clone(), request)).await;
-        Self { address, bundle: STANDARD.encode(&authority.certificate), reviews }
+        let address = serve(Some(ca.server_config()), move |request| review(kept.clone(), request)).await;
+        Self { address, bundle: STANDARD.encode(&ca.certificate), reviews }
     }
 
     /// An entry of `webhooks`.
@@ -37,7 +37,7 @@ impl Webhook {
     }
 }
 
-async fn review(reviews: Arc<Mutex<Vec<Value>>>, request: Request<Incoming>) -> Answer {
+async fn review(reviews: Arc<Mutex<Vec<Value>>>, request: Request<Incoming>) -> MockResponse {
     let url = request.uri().clone();
     let mut review: Value =
         serde_json::from_slice(&request.into_body().collect().await.expect("a body").to_bytes()).expect("JSON");
@@ -48,15 +48,15 @@ async fn review(reviews: Arc<Mutex<Vec<Value>>>, request: Request<Incoming>) -> 
     let add = |path: &str, value: Value| patch(json!([{ "op": "add", "path": path, "value": value }]));
     let mut response = match url.path().trim_start_matches('/').split_once('/').unwrap_or((&url.path()[1..], "")) {
         ("hang", _) => std::future::pending().await,
-        ("garbage", _) => return answer(200, "<html>"),
-        ("huge", _) => return answer(200, vec![b' '; 100 * 1024 * 1024]),
-        ("broken", _) => return answer(500, "out of order"),
+        ("garbage", _) => return respond(200, "<html>"),
+        ("huge", _) => return respond(200, vec![b' '; 100 * 1024 * 1024]),
+        ("broken", _) => return respond(500, "out of order"),
         ("redirect", rest) => {
-            let mut answer = answer(308, "");
+            let mut reply = respond(308, "");
             let location = if rest == "loop" { "loop".to_owned() } else { format!("/{rest}") };
             let location = if rest == "http" { "http://127.0.0.1:1/".to_owned() } else { location };
-            answer.headers_mut().insert("location", location.parse().unwrap());
-            return answer;
+            reply.headers_mut().insert("location", location.parse().unwrap());
+            return reply;
         }
         // As kube-rs writes a patch, with Go's nil in a list and in a map, and a message that was cut inside a character.
         ("lenient", _) => {
@@ -88,7 +88,7 @@ async fn review(reviews: Arc<Mutex<Vec<Value>>>, request: Request<Incoming>) -> 
     };
     response.set_default("uid", request["uid"].clone());
     review["response"] = response;
-    let mut answer = answer(200, review.to_string());
-    answer.headers_mut().insert("content-type", "application/json".parse().unwrap());
-    answer
+    let mut reply = respond(200, review.to_string());
+    reply.headers_mut().insert("content-type", "application/json".parse().unwrap());
+    reply
 }

@@ -1,7 +1,7 @@
 //! `trireme bench cost`: what one operation costs the masters, at a fixed rate below saturation.
 //!
-//! Throughput varies by 10% between runs, and under saturation a saving only makes batches smaller. Counts of system calls, messages
-//! and allocations at a fixed rate hardly vary, so they show small changes.
+//! Throughput varies by 10% between runs, and under saturation a saving only makes batches smaller. Counts of system calls,
+//! messages and allocations at a fixed rate hardly vary, so they show small changes.
 
 pub mod args;
 mod meter;
@@ -26,7 +26,7 @@ use self::{
 use super::{
     limits,
     phases::Run,
-    testbed::{Testbed, unused_folder},
+    testbed::{Testbed, unused_dir},
 };
 use crate::measure::{report::Report, select, until_signal};
 
@@ -42,10 +42,10 @@ pub async fn run(args: CostArgs) -> Result<()> {
     let loads = select(LOADS.to_vec(), &args.only, |load| *load)?;
     let scale = args.to_scale();
     limits::check(&scale)?;
-    let folder = unused_folder(&scale)?;
+    let dir = unused_dir(&scale)?;
     let mut report = Report::default();
     let outcome = until_signal(async {
-        let testbed = Testbed::start(&scale, folder, &[])?;
+        let testbed = Testbed::start(&scale, dir, &[])?;
         let mut benchmark = CostBenchmark { args: &args, loads, meter: Meter::new(&testbed)?, report: &mut report };
         let idle = benchmark.measure_idle().await?;
         benchmark.measure_requests(&testbed.direct_clients()?, &idle).await?;

@@ -1,5 +1,5 @@
-//! `trireme bench soak`: keeps a cluster of hollow nodes under a steady load for longer than Events live, with watchers that do not
-//! read and a leader that is killed, and checks that the masters' memory and disks level off.
+//! `trireme bench soak`: keeps a cluster of hollow nodes under a steady load for longer than Events live, with watchers that do
+//! not read and a leader that is killed, and checks that the masters' memory and disks level off.
 
 pub mod args;
 mod verdict;
@@ -17,7 +17,7 @@ use self::{
     args::SoakArgs,
     verdict::{Inconclusive, Sample, Trend},
 };
-use super::{limits, phases::Run, sampler::folder_bytes, testbed, testbed::Testbed};
+use super::{limits, phases::Run, sampler::dir_bytes, testbed, testbed::Testbed};
 use crate::{measure::until_signal, memory::resident_kib};
 
 const SAMPLES_PER_RUN: u32 = 360;
@@ -39,13 +39,13 @@ pub async fn run(args: SoakArgs) -> Result<()> {
     let judged = args.judged_seconds()?;
     let scale = args.to_scale();
     limits::check(&scale)?;
-    let folder = testbed::unused_folder(&scale)?;
+    let dir = testbed::unused_dir(&scale)?;
     let samples = RefCell::new(Vec::new());
     // A path that cannot be written is better found now.
     write_report(&args, &[], &Ok(()))?;
     let outcome = until_signal(async {
         let event_ttl = format!("{}s", args.event_ttl_seconds);
-        let testbed = Testbed::start(&scale, folder, &[("TRIREME_EVENT_TTL", &event_ttl)])?;
+        let testbed = Testbed::start(&scale, dir, &[("TRIREME_EVENT_TTL", &event_ttl)])?;
         let soak = Soak { args: &args, testbed: &testbed, run: Run::new(&scale, &testbed)?, samples: &samples };
         let outcome = soak.run().await.and_then(|()| judge(&samples.borrow(), judged));
         outcome.inspect_err(|_| testbed.save_logs_beside(&args.report))
@@ -140,7 +140,7 @@ impl Soak<'_> {
         for ((master, pid), client) in self.testbed.master_processes().into_iter().zip(clients) {
             let memory_kib = pid.and_then(|pid| resident_kib(pid.into()).ok()).with_context(|| format!("{master} has ended"))?;
             let events = count_events(client).await.with_context(|| format!("cannot read the metrics of {master}"))?;
-            let disk_bytes = folder_bytes(&self.testbed.cluster.local.layout().process(&master));
+            let disk_bytes = dir_bytes(&self.testbed.cluster.local.layout().process(&master));
             samples.push(Sample {
                 seconds: started.elapsed().as_secs_f64(),
                 master,

@@ -26,7 +26,7 @@ use trireme_migrate::{
 use trireme_output::{confirm, say};
 use trireme_primitives::clock::{Clock, SystemClock};
 use trireme_system::spawn_blocking;
-use trireme_transport::certificates::create_private_folder;
+use trireme_transport::certificates::create_private_dir;
 
 pub use self::args::ImportArgs;
 use self::plan::Plan;
@@ -131,9 +131,9 @@ async fn copy(plan: &mut Plan, args: &ImportArgs, load: LoadSettings) -> Result<
     let machine = &plan.description.machine;
     import.settings = init::prepare_first_master(machine, &plan.chosen, &plan.names)?;
 
-    let work = master_data::work_folder(&import.data_dir());
+    let work = master_data::work_dir(&import.data_dir());
     remove(&work)?;
-    create_private_folder(&work)?;
+    create_private_dir(&work)?;
     let settings_file = work.join("master.yaml");
     settings::write_file(&settings_file.to_string_lossy(), &import.settings)?;
     let destination = load(&settings_file).context("the master would not start; correct or clear a setting with --set")?;
@@ -158,7 +158,7 @@ async fn build_master_data(
     machine: &Machine,
     import: &PendingImport,
 ) -> Result<()> {
-    let work = master_data::work_folder(&import.data_dir());
+    let work = master_data::work_dir(&import.data_dir());
     let now = SystemClock.now();
     let Copied { state, objects, revision } = copy::copy(cluster, destination, args, &work.join("copy"), now).await?;
     let cluster_id = settings::text(&import.settings, "cluster-id").context("the master has no cluster-id")?;
@@ -192,7 +192,7 @@ async fn switch(description: &mut Description) -> Result<()> {
         settings::write_file(NODE_DEFAULTS, &node_defaults(&import.settings))?;
         settings::write(Service::Master, &import.settings)?;
     }
-    remove(master_data::work_folder(&import.data_dir()))?;
+    remove(master_data::work_dir(&import.data_dir()))?;
     say!("Starting the master.");
     readiness::start(Service::Master, &description.machine).await
 }
@@ -209,8 +209,8 @@ async fn wait_until_ports_are_free() -> Result<()> {
     }
 }
 
-/// Nodes that join use the cluster's CNI plugin, so that their pods reach those on the kubelets. With k3s, that plugin is a part of
-/// k3s itself, and so is kube-proxy.
+/// Nodes that join use the cluster's CNI plugin, so that their pods reach those on the kubelets. With k3s, that plugin is a part
+/// of k3s itself, and so is kube-proxy.
 fn node_defaults(master: &Settings) -> Settings {
     let has_own_network = settings::list(master, "disable").iter().any(|component| component == "services");
     let mut defaults = Settings::new();

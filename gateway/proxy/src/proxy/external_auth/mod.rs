@@ -1,5 +1,5 @@
-//! The Gateway API's filter `ExternalAuth`, which asks a server in one of the two protocols of Envoy's ext_authz. Whatever goes wrong,
-//! the request is refused.
+//! The Gateway API's filter `ExternalAuth`, which asks a server in one of the two protocols of Envoy's ext_authz. Whatever goes
+//! wrong, the request is refused.
 
 mod messages;
 
@@ -34,8 +34,8 @@ use crate::{
 };
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// For the server's answer, which may be a page for signing in.
-const ANSWER_LIMIT_BYTES: usize = 1024 * 1024;
+/// For the server's response, which may be a page for signing in.
+const RESPONSE_LIMIT_BYTES: usize = 1024 * 1024;
 /// For a body that the server gets. The CRD allows 65,535.
 const BODY_LIMIT_BYTES: u64 = 1024 * 1024;
 /// The API demands the first two. Envoy adds the others, and servers such as Authelia need them.
@@ -82,7 +82,7 @@ async fn ask(
     let exchange = async {
         let (head, body) =
             forward.send(head, &mut Payload::of_bytes(&body), &mut None).await.map_err(unreachable)?.response.into_parts();
-        Ok((head, Limited::new(Content::Backend(body), ANSWER_LIMIT_BYTES).collect().await.map_err(failure)?))
+        Ok((head, Limited::new(Content::Backend(body), RESPONSE_LIMIT_BYTES).collect().await.map_err(failure)?))
     };
     timeout(TIMEOUT, exchange).await.map_err(|_| failure("it has not answered in time"))?
 }
@@ -97,25 +97,25 @@ async fn check_by_http(auth: &ExternalAuth, asking: Asking<'_>, head: &mut Parts
             question.headers.append(name, value.clone());
         }
     }
-    let (mut answer, body) = ask(auth, asking, question, body).await?;
-    remove_hop_by_hop_of_response(&mut answer.headers);
-    answer.headers.remove(CONTENT_LENGTH);
-    if answer.status.is_server_error() {
-        return Err(failure(format!("it has answered {}", answer.status)));
+    let (mut response, body) = ask(auth, asking, question, body).await?;
+    remove_hop_by_hop_of_response(&mut response.headers);
+    response.headers.remove(CONTENT_LENGTH);
+    if response.status.is_server_error() {
+        return Err(failure(format!("it has answered {}", response.status)));
     }
-    if answer.status != StatusCode::OK {
+    if response.status != StatusCode::OK {
         // A client must not take another 2xx for the backend's.
-        let status = if answer.status.is_success() { StatusCode::FORBIDDEN } else { answer.status };
-        let headers = answer.headers.iter().map(|(name, value)| (name.clone(), value.clone())).collect();
+        let status = if response.status.is_success() { StatusCode::FORBIDDEN } else { response.status };
+        let headers = response.headers.iter().map(|(name, value)| (name.clone(), value.clone())).collect();
         return Err(Refusal { headers, body: Some(body.to_bytes()), ..status.into() });
     }
     let listed: Vec<HeaderName> = settings.response_headers.iter().filter_map(|name| name.parse().ok()).collect();
     // Without a list, the type of the server's own body must not become that of the client's.
-    let all = || answer.headers.keys().filter(|name| **name != CONTENT_TYPE).cloned().collect();
+    let all = || response.headers.keys().filter(|name| **name != CONTENT_TYPE).cloned().collect();
     for name in if listed.is_empty() { all() } else { listed } {
         if name != HOST && changeable_header(name.as_str()).is_ok() {
             remove_all_spellings(&mut head.headers, &name);
-            for value in answer.headers.get_all(&name) {
+            for value in response.headers.get_all(&name) {
                 head.headers.append(&name, value.clone());
             }
         }
@@ -139,10 +139,10 @@ async fn check_by_grpc(
     for (name, value) in [(HOST, "authorization"), (CONTENT_TYPE, "application/grpc"), (TE, "trailers")] {
         question.headers.insert(name, HeaderValue::from_static(value));
     }
-    let (answer, body) = ask(auth, asking, question, framed.into()).await?;
-    let code = body.trailers().unwrap_or(&answer.headers).get("grpc-status").cloned();
-    if answer.status != StatusCode::OK || code.as_ref().is_none_or(|code| code != "0") {
-        return Err(failure(format!("it has answered {} with the gRPC status {code:?}", answer.status)));
+    let (response, body) = ask(auth, asking, question, framed.into()).await?;
+    let code = body.trailers().unwrap_or(&response.headers).get("grpc-status").cloned();
+    if response.status != StatusCode::OK || code.as_ref().is_none_or(|code| code != "0") {
+        return Err(failure(format!("it has answered {} with the gRPC status {code:?}", response.status)));
     }
     let body = body.to_bytes();
     let message =

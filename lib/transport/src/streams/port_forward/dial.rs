@@ -34,7 +34,8 @@ pub(super) async fn connect(dial: Arc<impl Dial>, port: u16) -> Result<Connectio
     dial.dial(port).await.map_err(|error| ForwardError::Unreachable(message(port, error)))
 }
 
-/// Passes on what the client sends. It is no error if the pod stops reading: its answer, such as a refusal, must still reach the client.
+/// Passes on what the client sends. It is no error if the pod stops reading: its response, such as a refusal, must still reach
+/// the client.
 pub(super) async fn send_to_pod(mut client: Reader, pod: &mut Writer) {
     let _ = tokio::io::copy(&mut client, pod).await;
 }

@@ -22,7 +22,8 @@ use crate::streams::{
 
 /// How long a client may take to open the second stream of a connection. As in the kubelet.
 const STREAM_CREATION_LIMIT: Duration = Duration::from_secs(30);
-/// How long a pod may answer after the client's end. kubectl says the same for a connection that is closed in one direction or both.
+/// How long a pod may answer after the client's end. kubectl says the same for a connection that is closed in one direction or
+/// both.
 const HALF_CLOSED_LIMIT: Duration = Duration::from_secs(60);
 const MAX_CONNECTIONS: usize = 256;
 
@@ -177,13 +178,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_answer_of_a_pod_that_stops_reading_arrives() {
+    async fn the_response_of_a_pod_that_stops_reading_arrives() {
         let pod: fn() -> Connection = || Connection { reader: Box::pin(&b"too large"[..]), writer: Box::pin(duplex(1).0) };
         let (mut client, output) = duplex(64);
         assert!(forward(Arc::new(pod), 80, Box::pin(repeat(7)), Box::pin(output), async {}).await.is_ok());
-        let mut answer = String::new();
-        client.read_to_string(&mut answer).await.unwrap();
-        assert_eq!(answer, "too large");
+        let mut response = String::new();
+        client.read_to_string(&mut response).await.unwrap();
+        assert_eq!(response, "too large");
     }
 
     #[tokio::test(start_paused = true)]

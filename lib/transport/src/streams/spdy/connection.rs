@@ -69,7 +69,7 @@ struct OpenStream {
     reset: CancellationToken,
 }
 
-/// The ping of a server. Nobody looks at the id of the answer.
+/// The ping of a server. Nobody looks at the id of the response.
 pub(in crate::streams) fn server_ping() -> Bytes {
     frames::ping(2)
 }
@@ -173,8 +173,8 @@ impl<S: AsyncRead + AsyncWrite> SpdyConnection<S> {
             }
             PING => {
                 let id = take_u32(&mut payload)?;
-                let is_answer = (id % 2 == 0) == (self.side == Side::Server);
-                if !is_answer {
+                let is_response = (id % 2 == 0) == (self.side == Side::Server);
+                if !is_response {
                     self.send(frames::ping(id)).await;
                 }
             }

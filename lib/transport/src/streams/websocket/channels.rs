@@ -1,4 +1,5 @@
-//! Several streams in one WebSocket: the first byte of each message is the number of its stream (`channel.k8s.io` and its versions).
+//! Several streams in one WebSocket: the first byte of each message is the number of its stream (`channel.k8s.io` and its
+//! versions).
 
 use std::io;
 
@@ -37,7 +38,7 @@ impl Framing for Codec {
 
 /// What the current message is for.
 #[derive(Clone, Copy)]
-enum Target {
+enum MessageTarget {
     Stream(usize),
     /// Its next byte is the number of the stream that it ends.
     End,
@@ -54,13 +55,13 @@ pub(in crate::streams) async fn receive<Stream: AsyncRead + AsyncWrite>(
     while let Some(mut part) = messages.next().await? {
         if target.is_none() && part.bytes.has_remaining() {
             target = Some(match (codec, part.bytes.get_u8()) {
-                (Codec::BinaryWithEnds, END_OF_STREAM) => Target::End,
-                (Codec::Base64, digit) => Target::Stream(usize::from(digit.wrapping_sub(b'0'))),
-                (_, number) => Target::Stream(usize::from(number)),
+                (Codec::BinaryWithEnds, END_OF_STREAM) => MessageTarget::End,
+                (Codec::Base64, digit) => MessageTarget::Stream(usize::from(digit.wrapping_sub(b'0'))),
+                (_, number) => MessageTarget::Stream(usize::from(number)),
             });
         }
         match target {
-            Some(Target::Stream(number)) => {
+            Some(MessageTarget::Stream(number)) => {
                 let data = if codec == Codec::Base64 { base64.decode(&part.bytes, part.is_last)? } else { part.bytes };
                 // Kubernetes ignores what is sent to a stream that does not exist, was not asked for, or has ended.
                 if let Some(Some(feed)) = feeds.get(number)
@@ -69,11 +70,11 @@ pub(in crate::streams) async fn receive<Stream: AsyncRead + AsyncWrite>(
                     let _ = feed.send(Ok(data)).await;
                 }
             }
-            Some(Target::End) if part.bytes.has_remaining() => {
+            Some(MessageTarget::End) if part.bytes.has_remaining() => {
                 let number = usize::from(part.bytes.get_u8());
                 *feeds.get_mut(number).ok_or_else(|| invalid("the client ends a stream that does not exist"))? = None;
             }
-            Some(Target::End) | None => {}
+            Some(MessageTarget::End) | None => {}
         }
         if part.is_last {
             target = None;

@@ -25,13 +25,13 @@ fn frame(opcode: u8, is_final: bool, mask: [u8; 4], payload: &[u8]) -> Vec<u8> {
 
 /// A message in frames, with pings between them.
 fn message() -> impl Strategy<Value = (Vec<u8>, Vec<u8>)> {
-    let piece = prop_oneof![vec(any::<u8>(), 0..10), vec(any::<u8>(), 100..200), Just(vec![7; 70_000])];
-    vec((piece, any::<[u8; 4]>(), any::<bool>()), 1..4).prop_map(|pieces| {
+    let chunk = prop_oneof![vec(any::<u8>(), 0..10), vec(any::<u8>(), 100..200), Just(vec![7; 70_000])];
+    vec((chunk, any::<[u8; 4]>(), any::<bool>()), 1..4).prop_map(|chunks| {
         let mut bytes = Vec::new();
         let mut content = Vec::new();
-        for (index, (piece, mask, ping)) in pieces.iter().enumerate() {
-            bytes.extend(frame(if index == 0 { 2 } else { 0 }, index + 1 == pieces.len(), *mask, piece));
-            content.extend_from_slice(piece);
+        for (index, (chunk, mask, ping)) in chunks.iter().enumerate() {
+            bytes.extend(frame(if index == 0 { 2 } else { 0 }, index + 1 == chunks.len(), *mask, chunk));
+            content.extend_from_slice(chunk);
             if *ping {
                 bytes.extend(frame(9, true, *mask, b"?"));
             }

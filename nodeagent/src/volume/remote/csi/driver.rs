@@ -22,9 +22,9 @@ use crate::drivers::{
         NodeGetCapabilitiesRequest, NodeGetInfoRequest, NodeGetInfoResponse, node_client::NodeClient,
         node_service_capability::rpc::Type as Capability,
     },
+    dir::DriverView,
     discovery::{Introduction, Registrar, Registration},
-    error::{DriverError, answer_of, from_api, shortened},
-    folder::DriverView,
+    error::{DriverError, from_api, response_of, shortened},
     host::DriverHost,
     socket::{self, TimedChannel},
     table::{DriverTable, Listed},
@@ -58,12 +58,12 @@ impl CsiDriver {
         NodeClient::new(self.channel.clone())
     }
 
-    pub async fn answer<T>(
+    pub async fn call<T>(
         &self,
         call: &'static str,
         response: impl Future<Output = Result<Response<T>, Status>>,
     ) -> Result<T, DriverError> {
-        answer_of(&self.name, call, CALL_TIMEOUT, response).await
+        response_of(&self.name, call, CALL_TIMEOUT, response).await
     }
 
     pub fn can(&self, capability: Capability) -> bool {
@@ -75,7 +75,7 @@ impl CsiDriver {
     }
 
     async fn update_info(&self) -> Result<(), DriverError> {
-        let info = self.answer("NodeGetInfo", self.client().node_get_info(NodeGetInfoRequest {})).await?;
+        let info = self.call("NodeGetInfo", self.client().node_get_info(NodeGetInfoRequest {})).await?;
         if info.node_id.is_empty() || info.node_id.len() > MAX_NODE_ID_BYTES {
             let text = format!("the node id of driver {} must have 1 to {MAX_NODE_ID_BYTES} bytes", self.name);
             return Err(DriverError::Refused(text));
@@ -170,8 +170,8 @@ impl Registrar for CsiDrivers {
         };
         driver.update_info().await?;
         let request = NodeGetCapabilitiesRequest {};
-        let answer = driver.answer("NodeGetCapabilities", driver.client().node_get_capabilities(request)).await?;
-        driver.capabilities = answer.capabilities.iter().filter_map(|one| Some(one.rpc?.r#type())).collect();
+        let response = driver.call("NodeGetCapabilities", driver.client().node_get_capabilities(request)).await?;
+        driver.capabilities = response.capabilities.iter().filter_map(|one| Some(one.rpc?.r#type())).collect();
         self.label_node(&driver).await?;
         let listed = self.table.add(&driver.name.clone(), driver);
         Ok(Box::pin(self.follow(listed)))

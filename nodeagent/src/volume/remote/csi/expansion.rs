@@ -47,7 +47,7 @@ async fn expand(driver: &CsiDriver, volume: &PodVolume, path: &Path, pod: &Pod, 
         volume_capability: Some(requests::capability(driver, volume, pod)),
         secrets: volume.host.secret_texts(source.node_expand_secret_ref.as_ref()).await?,
     };
-    driver.answer("NodeExpandVolume", driver.client().node_expand_volume(request)).await?;
+    driver.call("NodeExpandVolume", driver.client().node_expand_volume(request)).await?;
     driver.expanded_to.lock().insert(path.to_owned(), bytes);
     Ok(())
 }

@@ -34,7 +34,7 @@ use crate::{
     references::tokens::{self, TokenKey},
     volume::{
         mount_point,
-        remote::plugin::{Ownership, Place, PodVolume, RemotePlugin},
+        remote::plugin::{Ownership, PodVolume, RemotePlugin, VolumeLocation},
     },
 };
 
@@ -48,9 +48,9 @@ impl RemotePlugin for Csi {
         "csi"
     }
 
-    fn locate(&self, volume: &PodVolume) -> Option<Place> {
+    fn locate(&self, volume: &PodVolume) -> Option<VolumeLocation> {
         let layout = layout(volume).ok()?;
-        Some(Place {
+        Some(VolumeLocation {
             unique_name: unique_volume_name(&layout.source.driver, &layout.source.volume_handle),
             path: layout.target(),
         })
@@ -145,8 +145,8 @@ impl RemotePlugin for Csi {
         let volume_id = source(volume)?.volume_handle.clone();
         driver.expanded_to.lock().remove(path);
         let request = NodeUnpublishVolumeRequest { volume_id, target_path: driver.view.name_of(path) };
-        let answer = driver.answer("NodeUnpublishVolume", driver.client().node_unpublish_volume(request)).await;
-        check_unmounted(&driver, answer.map(drop), path)?;
+        let response = driver.call("NodeUnpublishVolume", driver.client().node_unpublish_volume(request)).await;
+        check_unmounted(&driver, response.map(drop), path)?;
         Ok(mount_point::remove_with_csi_data(path)?)
     }
 
@@ -159,8 +159,8 @@ impl RemotePlugin for Csi {
         if driver.can(Capability::StageUnstageVolume) {
             let volume_id = layout.source.volume_handle.clone();
             let request = NodeUnstageVolumeRequest { volume_id, staging_target_path: staging_name(&driver, volume) };
-            let answer = driver.answer("NodeUnstageVolume", driver.client().node_unstage_volume(request)).await;
-            check_unmounted(&driver, answer.map(drop), &layout.staging())?;
+            let response = driver.call("NodeUnstageVolume", driver.client().node_unstage_volume(request)).await;
+            check_unmounted(&driver, response.map(drop), &layout.staging())?;
         }
         Ok(layout.remove_for_node()?)
     }
@@ -172,7 +172,7 @@ impl RemotePlugin for Csi {
             volume_path: driver.view.name_of(path),
             staging_target_path: staging_name(&driver, volume),
         };
-        let usage = driver.answer("NodeGetVolumeStats", driver.client().node_get_volume_stats(request)).await.ok()?.usage;
+        let usage = driver.call("NodeGetVolumeStats", driver.client().node_get_volume_stats(request)).await.ok()?.usage;
         let bytes = *usage.iter().find(|usage| usage.unit() == Unit::Bytes)?;
         let inodes = usage.iter().find(|usage| usage.unit() == Unit::Inodes).copied().unwrap_or_default();
         let count = |number: i64| u64::try_from(number).unwrap_or(0);
@@ -202,7 +202,7 @@ async fn stage(driver: &CsiDriver, volume: &PodVolume, pod: &Pod) -> Result<(), 
         secrets: volume.host.secret_texts(source.node_stage_secret_ref.as_ref()).await?,
         volume_context: source.volume_attributes.clone().unwrap_or_default(),
     };
-    driver.answer("NodeStageVolume", driver.client().node_stage_volume(request)).await.map(drop)
+    driver.call("NodeStageVolume", driver.client().node_stage_volume(request)).await.map(drop)
 }
 
 async fn publish(
@@ -232,7 +232,7 @@ async fn publish(
         fields.insert(TOKENS.to_owned(), tokens);
     }
     layout(volume)?.prepare_target()?;
-    driver.answer("NodePublishVolume", driver.client().node_publish_volume(request)).await.map(drop)
+    driver.call("NodePublishVolume", driver.client().node_publish_volume(request)).await.map(drop)
 }
 
 /// The tokens that the driver asks for, as JSON by their audience.
@@ -271,9 +271,9 @@ async fn publish_context(volume: &PodVolume) -> Result<BTreeMap<String, String>,
 
 /// A driver that does not know the volume has nothing to undo. The agent never unmounts behind a driver's back: the volume would
 /// count as free while its file system may still be writing.
-fn check_unmounted(driver: &CsiDriver, answer: Result<(), DriverError>, path: &Path) -> Result<(), DriverError> {
-    if answer.as_ref().is_err_and(|error| error.code() != Some(Code::NotFound)) {
-        return answer;
+fn check_unmounted(driver: &CsiDriver, response: Result<(), DriverError>, path: &Path) -> Result<(), DriverError> {
+    if response.as_ref().is_err_and(|error| error.code() != Some(Code::NotFound)) {
+        return response;
     }
     if is_mount_point(path)? {
         return Err(DriverError::Uncertain(format!("driver {} has left the volume mounted at {}", driver.name, path.display())));

@@ -17,7 +17,7 @@ async fn a_fence_agent_powers_off_a_silent_node_within_the_limits() {
     let cluster = Cluster::start(Pods::Hollow, 5);
     let kubectl = cluster.kubectl();
     // The agent keeps the state of a plug in a file.
-    let plug = |node: &str| cluster.folder().join(format!("plug-{node}"));
+    let plug = |node: &str| cluster.dir().join(format!("plug-{node}"));
     let names = ["node-1", "node-2", "node-3", "node-4", "node-5"];
     names.iter().for_each(|node| fs::write(plug(node), "on").unwrap());
     let nodes: serde_json::Map<_, _> =

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 use trireme_tests::{
     cluster::{Cluster, Pods},
-    kubectl::{Kubectl, PATIENCE},
+    kubectl::{Kubectl, WAIT_TIMEOUT},
     wait::until,
 };
 
@@ -30,7 +30,7 @@ async fn a_plugin_describes_machines_and_its_faults_cost_no_node() {
     let files = &Files::install(cluster);
     kubectl.until_shows("crd/machinegroups.trireme.io", "{.status.acceptedNames.kind}", "MachineGroup").await;
     kubectl.line(&format!("create secret generic cloud --namespace kube-system --from-literal password={PASSWORD}"));
-    let spec = json!({ "executable": "files", "secretName": "cloud", "settings": { "folder": files.folder }, "pollSeconds": 1 });
+    let spec = json!({ "executable": "files", "secretName": "cloud", "settings": { "folder": files.dir }, "pollSeconds": 1 });
     kubectl.apply(&object("Provider", "files", spec));
     let place = r"{.items[*].spec.providerID},{.items[*].metadata.labels.topology\.kubernetes\.io/region}";
     kubectl.until_shows("nodes", place, "files://node-1 files://node-2 files://node-3,north north north").await;
@@ -64,7 +64,7 @@ async fn a_new_leader_creates_no_machine_twice(cluster: &Cluster, files: &Files)
     let pending = Instant::now();
     let calls = async |count: usize| {
         let has_come = || async { Some(files.calls("add-machine")).filter(|calls| *calls >= count).ok_or("no call") };
-        until("the plug-in is asked for a machine", PATIENCE, has_come).await
+        until("the plug-in is asked for a machine", WAIT_TIMEOUT, has_come).await
     };
     calls(1).await;
     println!("a pod is pending → the provider is asked: {:.1?}", pending.elapsed());
@@ -96,8 +96,8 @@ async fn a_grpc_service_makes_load_balancers(cluster: &Cluster, files: &Files) {
     let mut command = Command::new(python());
     command.arg(example("files_grpc.py")).arg(format!("unix:{}", socket.display())).env("PYTHONDONTWRITEBYTECODE", "1");
     let _server = Server(command.spawn().unwrap());
-    until("the service listens", PATIENCE, || async { socket.metadata() }).await;
-    kubectl.apply(&object("Provider", "remote", json!({ "grpc": "unix:files.sock", "settings": { "folder": files.folder } })));
+    until("the service listens", WAIT_TIMEOUT, || async { socket.metadata() }).await;
+    kubectl.apply(&object("Provider", "remote", json!({ "grpc": "unix:files.sock", "settings": { "folder": files.dir } })));
     let spec = json!({ "type": "LoadBalancer", "loadBalancerClass": "trireme.io/remote", "ports": [{ "port": 443 }] });
     kubectl.apply(&json!({ "apiVersion": "v1", "kind": "Service", "metadata": { "name": "web" }, "spec": spec }).to_string());
     let address = "get service/web --output=jsonpath={.status.loadBalancer.ingress[0].hostname}";
@@ -127,6 +127,6 @@ async fn faults_are_reported(kubectl: &Kubectl, files: &Files) {
     }
     kubectl.until("get node/node-3", |printed| printed.contains("NotReady")).await;
     let lists = files.calls("list-machines");
-    until("three more lists", PATIENCE, || async { (files.calls("list-machines") > lists + 2).then_some(()).ok_or("fewer") })
+    until("three more lists", WAIT_TIMEOUT, || async { (files.calls("list-machines") > lists + 2).then_some(()).ok_or("fewer") })
         .await;
 }

@@ -74,7 +74,7 @@ async fn real_programs_work_on_both_sides_of_the_gateway() {
 
 /// Django takes a body without a length for an empty one.
 fn uploads_arrive_whole(cluster: &Cluster, get: impl Fn(&str) -> String) {
-    let file = cluster.folder().join("upload");
+    let file = cluster.dir().join("upload");
     let ways =
         ["http://shop.test/", "-H transfer-encoding:chunked http://shop.test/", "-k -H content-length: https://shop.test/"];
     // In HTTP/2, curl 7 may drop a response that comes before the end of its upload.
@@ -88,14 +88,14 @@ fn uploads_arrive_whole(cluster: &Cluster, get: impl Fn(&str) -> String) {
 }
 
 async fn a_login_opens_the_site(cluster: &Cluster, get: impl Fn(&str) -> String) {
-    let [passwords, cookies] = ["passwords", "cookies"].map(|name| cluster.folder().join(name).display().to_string());
+    let [passwords, cookies] = ["passwords", "cookies"].map(|name| cluster.dir().join(name).display().to_string());
     fs::write(&passwords, "ada:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n").unwrap();
     let flags = format!(
         "--http-address={SERVERS}:4180 --htpasswd-file={passwords} --cookie-secret=0123456789abcdef --cookie-secure=false \
          --provider=github --client-id=unused --client-secret=unused --email-domain=* --set-xauthrequest --reverse-proxy \
          --whitelist-domain=private.test"
     );
-    let mut server = start(cache::folder().join("oauth2-proxy/bin/oauth2-proxy"), &flags);
+    let mut server = start(cache::dir().join("oauth2-proxy/bin/oauth2-proxy"), &flags);
     expose(cluster, "oauth2-proxy", 4180);
     let annotations = [
         ("auth-url", "http://$host/oauth2/auth"),
@@ -133,7 +133,7 @@ async fn haproxy_tells_the_address_of_the_client(cluster: &Cluster, address: &st
         format!("listen {port}\n bind {HAPROXY}:{port}\n server gateway {address}:{port} {version} source {HAPROXY}\n")
     };
     let defaults = "defaults\n mode tcp\n timeout connect 5s\n timeout client 5s\n timeout server 5s\n";
-    let configuration = cluster.folder().join("haproxy.cfg");
+    let configuration = cluster.dir().join("haproxy.cfg");
     fs::write(&configuration, [defaults, &listen(80, "send-proxy"), &listen(443, "send-proxy-v2")].concat()).unwrap();
     let _haproxy = start("haproxy", &format!("-db -f {}", configuration.display()));
     apply(cluster, &ingress("office", "django", &[("whitelist-source-range", CLIENT)]));

@@ -48,16 +48,16 @@ pub async fn an_agent_that_is_killed_in_any_step_leaks_nothing(cluster: &Cluster
 async fn check_nothing_is_left(namespace: &Namespace<'_>) {
     let node = format!("/api/v1/nodes/{NODE}");
     namespace.wait_for(&node, "/status/volumesInUse", Value::Null).await;
-    let folder = kubelet_dir(namespace.cluster, NODE);
+    let dir = kubelet_dir(namespace.cluster, NODE);
     let entries = |path: &Path| fs::read_dir(path).into_iter().flatten().count();
     eventually("the volume is detached, and has left no mount and no file", async || {
         let mounts = fs::read_to_string("/proc/thread-self/mountinfo").unwrap();
-        require(mounts.lines().find(|line| line.contains(&*folder.to_string_lossy()) && line.contains("csi")), Option::is_none)?;
+        require(mounts.lines().find(|line| line.contains(&*dir.to_string_lossy()) && line.contains("csi")), Option::is_none)?;
         let places = [
-            folder.join("pods"),
-            folder.join("plugins/kubernetes.io/csi").join(CSI_DRIVER),
-            folder.join("plugins").join(CSI_DRIVER).join("volumes"),
-            namespace.cluster.folder().join("disks/zone-b/attached").join(NODE),
+            dir.join("pods"),
+            dir.join("plugins/kubernetes.io/csi").join(CSI_DRIVER),
+            dir.join("plugins").join(CSI_DRIVER).join("volumes"),
+            namespace.cluster.dir().join("disks/zone-b/attached").join(NODE),
         ];
         require(places.iter().find(|place| entries(place) > 0), Option::is_none).map(drop)
     })

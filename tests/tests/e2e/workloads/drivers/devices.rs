@@ -38,7 +38,7 @@ pub async fn pods_get_devices_in_both_ways(cluster: &Cluster) {
     a_shared_claim_is_prepared_once(&namespace, &driver).await;
 
     for process in [&plugin, &driver] {
-        fs::write(process.folder.join("unhealthy"), "widget-0 widget-1").unwrap();
+        fs::write(process.dir.join("unhealthy"), "widget-0 widget-1").unwrap();
     }
     for name in ["pods/green", "pods/two-widgets"] {
         namespace.wait_for(name, HEALTH, "Unhealthy").await;
@@ -69,7 +69,7 @@ async fn the_pod_resources_api_lists_the_devices(cluster: &Cluster) {
     let program = "import grpc; api, services = grpc.protos_and_services('pod_resources.proto'); \
         channel = grpc.insecure_channel('unix:/proc/self/cwd/kubelet.sock'); \
         print(services.PodResourcesListerStub(channel).List(api.ListPodResourcesRequest()))";
-    let mut python = tokio::process::Command::new(trireme_tests::cache::folder().join("python/bin/python"));
+    let mut python = tokio::process::Command::new(trireme_tests::cache::dir().join("python/bin/python"));
     python.args(["-c", program]).env("PYTHONPATH", example("../nodeagent/proto"));
     let output = python.current_dir(kubelet_dir(cluster, NODE).join("pod-resources")).output().await.unwrap();
     let text = String::from_utf8_lossy(&output.stdout);

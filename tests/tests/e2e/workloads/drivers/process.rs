@@ -27,21 +27,21 @@ pub fn kubelet_dir(cluster: &Cluster, node: &str) -> PathBuf {
 pub struct Driver {
     child: Child,
     /// Has the log, and the files that hold calls.
-    pub folder: PathBuf,
+    pub dir: PathBuf,
 }
 
 impl Driver {
-    /// `arguments` may name the driver's folder as `FOLDER`.
+    /// `arguments` may name the driver's directory as `DIR`.
     pub fn start(cluster: &Cluster, name: &str, program: &str, arguments: &str) -> Self {
-        let folder = cluster.folder().join("drivers").join(name);
-        fs::create_dir_all(&folder).unwrap();
-        let log = File::create(folder.join("log")).unwrap();
-        let mut command = Command::new(cache::folder().join("python/bin/python"));
-        command.arg(example(program)).args(arguments.replace("FOLDER", &folder.to_string_lossy()).split(' '));
+        let dir = cluster.dir().join("drivers").join(name);
+        fs::create_dir_all(&dir).unwrap();
+        let log = File::create(dir.join("log")).unwrap();
+        let mut command = Command::new(cache::dir().join("python/bin/python"));
+        command.arg(example(program)).args(arguments.replace("FOLDER", &dir.to_string_lossy()).split(' '));
         command.env("KUBECONFIG", cluster.kubeconfig()).env("NO_PROXY", "*").env("PYTHONDONTWRITEBYTECODE", "1");
         let child =
             command.stdout(log.try_clone().unwrap()).stderr(log).spawn().expect("`cargo xtask packages test` installs Python");
-        Self { child, folder }
+        Self { child, dir }
     }
 
     pub fn on_node(cluster: &Cluster, node: &str, program: &str, arguments: &str) -> Self {
@@ -50,15 +50,15 @@ impl Driver {
     }
 
     pub fn log(&self) -> String {
-        fs::read_to_string(self.folder.join("log")).unwrap()
+        fs::read_to_string(self.dir.join("log")).unwrap()
     }
 
-    /// Starts `trigger`, and returns when the driver is stuck `before` or `after` the effect of a call. It goes on when the result
-    /// is dropped.
+    /// Starts `trigger`, and returns when the driver is stuck `before` or `after` the effect of a call. It goes on when the
+    /// result is dropped.
     pub async fn hold(&self, call: &str, moment: &str, trigger: impl Future<Output = ()>) -> Hold {
         let held = || self.log().matches(&format!("{call} held {moment}")).count();
         let earlier = held();
-        let hold = Hold(self.folder.join(format!("{call}.{moment}")));
+        let hold = Hold(self.dir.join(format!("{call}.{moment}")));
         File::create(&hold.0).unwrap();
         trigger.await;
         eventually(&format!("{call} is held {moment} its effect"), async || require(held(), |count| *count > earlier)).await;
@@ -73,7 +73,7 @@ impl Drop for Driver {
         if std::thread::panicking() {
             let log = self.log();
             let lines: Vec<&str> = log.lines().collect();
-            eprintln!("{}:\n{}", self.folder.display(), lines[lines.len().saturating_sub(20)..].join("\n"));
+            eprintln!("{}:\n{}", self.dir.display(), lines[lines.len().saturating_sub(20)..].join("\n"));
         }
     }
 }
@@ -97,7 +97,7 @@ impl Storage {
 
     pub async fn start(cluster: &Cluster, nodes: &[(&'static str, &str)]) -> Self {
         cluster.kubectl().ok(&["apply", "--filename", &example("csi/driver.yaml").to_string_lossy()]);
-        let disks = format!("--storage {}", cluster.folder().join("disks").display());
+        let disks = format!("--storage {}", cluster.dir().join("disks").display());
         let controller = Driver::start(cluster, "controller", "csi/controller.py", &disks);
         let start = |(node, zone): &(&'static str, &str)| {
             let arguments = format!("{disks} --node {node} --zone {zone} --max-volumes {}", Self::MAX_VOLUMES);

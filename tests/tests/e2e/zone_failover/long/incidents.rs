@@ -78,10 +78,10 @@ async fn a_webhook_a_rollout_and_an_autoscaler_outlast_a_stopped_agent_and_a_los
         json!({ "containers": [container], "volumes": volumes, "topologySpreadConstraints": spread("hook") }),
     );
     kubectl.line("expose deployment hook --port 443 --target-port 8443");
-    let authority = kubectl.line(r"get secret hook -o jsonpath={.data.tls\.crt}");
+    let ca = kubectl.line(r"get secret hook -o jsonpath={.data.tls\.crt}");
     let webhook = json!({
         "name": "hook.example.com", "admissionReviewVersions": ["v1"], "sideEffects": "None",
-        "clientConfig": { "service": { "namespace": "default", "name": "hook" }, "caBundle": authority },
+        "clientConfig": { "service": { "namespace": "default", "name": "hook" }, "caBundle": ca },
         "rules": [{ "apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods"], "operations": ["CREATE"] }],
     });
     let kind = "ValidatingWebhookConfiguration";

@@ -19,7 +19,7 @@ const SECRET_KEY: &str = "not-a-real-secret-key";
 #[ignore = "needs root and moto"]
 async fn an_instance_joins_by_itself_for_a_pending_pod_and_is_terminated_with_its_group() {
     let lab = Lab::enter();
-    let moto = cache::folder().join("moto/bin");
+    let moto = cache::dir().join("moto/bin");
     assert!(moto.exists(), "run `cargo xtask moto`");
     let [m1, instance, aws] = [1, 2, 3].map(|number| lab.machine(number));
     fs::write(lab.path("aws.py"), MOTO).unwrap();

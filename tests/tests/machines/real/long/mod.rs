@@ -89,11 +89,8 @@ async fn an_upgrade_stops_at_the_first_fault_and_can_be_interrupted_and_taken_ba
 
     fs::write(lab.path("broken.c"), BROKEN_BINARY).unwrap();
     succeeds(&mut lab.shell("cc -o broken broken.c"));
-    let complaint = writes.during(&lab, || m1.refused("trireme upgrade broken"));
-    assert!(
-        complaint.contains("stopped at m4: it has rolled back the change") && complaint.contains("it is broken"),
-        "{complaint}"
-    );
+    let problem = writes.during(&lab, || m1.refused("trireme upgrade broken"));
+    assert!(problem.contains("stopped at m4: it has rolled back the change") && problem.contains("it is broken"), "{problem}");
     assert!(hosts.iter().all(|host| runs_binary(host, "package/trireme")));
 
     write_new_binary(&lab, "new");
@@ -122,7 +119,7 @@ async fn an_upgrade_stops_at_the_first_fault_and_can_be_interrupted_and_taken_ba
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn certificates_renew_themselves_and_the_authority_is_replaced() {
+async fn certificates_renew_themselves_and_the_ca_is_replaced() {
     let lab = Lab::enter();
     let [m1, _m2, _m3, m4] = &four_machines(&lab, "--shared-address 192.0.2.100 --certificate-seconds 45");
     fs::copy(lab.path("m1/etc/trireme/pki/ca.crt"), lab.path("old-ca.crt")).unwrap();
@@ -171,8 +168,8 @@ async fn nodes_and_kubectl_follow_the_masters_when_all_of_them_are_replaced() {
     m2.run(&line);
     m2.run(&line);
     let line = join_line(&printed, "c");
-    let complaint = m3.refused(&format!("{line} & until [ -e /run/trireme-master.pid ]; do sleep 0.01; done; kill $!; wait $!"));
-    assert!(complaint.contains("interrupted; this machine is as it was"), "{complaint}");
+    let problem = m3.refused(&format!("{line} & until [ -e /run/trireme-master.pid ]; do sleep 0.01; done; kill $!; wait $!"));
+    assert!(problem.contains("interrupted; this machine is as it was"), "{problem}");
     assert_eq!(m3.state(), untouched);
     m3.run(&line);
 

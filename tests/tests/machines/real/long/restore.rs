@@ -76,7 +76,7 @@ fn only_the_newest_snapshots_from_before_a_restore_stay() {
 #[ignore = "needs root"]
 async fn a_snapshot_from_a_bucket_brings_back_a_cluster_whose_only_master_lost_its_data() {
     let lab = Lab::enter();
-    let moto = cache::folder().join("moto/bin");
+    let moto = cache::dir().join("moto/bin");
     assert!(moto.exists(), "run `cargo xtask moto`");
     let [m1, m2, store] = [1, 2, 3].map(|number| lab.machine(number));
     store.run(&format!("{}/moto_server --host {} --port 9000 >moto.log 2>&1 &", moto.display(), store.address));
@@ -112,7 +112,7 @@ async fn a_snapshot_from_a_bucket_brings_back_a_cluster_whose_only_master_lost_i
     assert!(m1.run("NO_PROXY='*' trireme recover --list").ends_with(&newest));
     let printed = m1.run("NO_PROXY='*' trireme recover --snapshot latest");
     assert!(printed.contains(&newest) && printed.contains("Missing: all that was written after 20"), "{printed}");
-    until("the API answers", TIMEOUT, || async { try_kubectl(&lab, "get pods") }).await;
+    until("the API responds", TIMEOUT, || async { try_kubectl(&lab, "get pods") }).await;
     run_pod(&lab, "two", "m2").await;
     assert!(containers(&lab).contains(&before));
 }

@@ -45,7 +45,7 @@ async fn an_upgrade_goes_round_machines_that_are_off_and_they_catch_up() {
 #[ignore = "needs root"]
 async fn machines_of_0_3_0_are_upgraded_and_can_then_be_changed() {
     let lab = Lab::with_systemd();
-    let released = cache::folder().join("released/0.3.0/trireme");
+    let released = cache::dir().join("released/0.3.0/trireme");
     assert!(released.exists(), "run `cargo xtask released`");
     succeeds(&mut lab.shell(&format!("mkdir old; strip -o old/trireme {}", released.display())));
     let [mut m1, m2, mut m3, m4] = [1, 2, 3, 4].map(|number| lab.machine(number));

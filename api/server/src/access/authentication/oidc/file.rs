@@ -20,7 +20,7 @@ use crate::{
     access::authentication::token_error::TokenError,
     caller::user::UserInfo,
     expiring_cache::{Digest, ExpiringCache},
-    limits::{lane::Lane, work_pool::run_blocking},
+    limits::{bounded_queue::BoundedQueue, work_pool::run_blocking},
     watched_file::{WatchedFile, parse_yaml},
 };
 
@@ -33,7 +33,7 @@ pub struct AuthenticationFile {
     anonymous: Option<Anonymous>,
     accepted: ExpiringCache<Accepted>,
     /// Forged tokens can keep only one thread busy.
-    checks: Lane,
+    checks: BoundedQueue,
 }
 
 #[derive(Clone)]
@@ -85,7 +85,7 @@ impl AuthenticationFile {
                 return Err(format!("jwt[{index}]: give at most {ISSUERS_LIMIT} issuers, and each only once"));
             }
         }
-        Ok(Self { issuers, anonymous: fields.anonymous, accepted: ExpiringCache::default(), checks: Lane::new(1) })
+        Ok(Self { issuers, anonymous: fields.anonymous, accepted: ExpiringCache::default(), checks: BoundedQueue::new(1) })
     }
 
     pub(crate) fn allows_anonymous(&self, path: &str) -> bool {

@@ -19,7 +19,8 @@ const WITHOUT_GATEWAY_LABEL: &str = "node-restriction.kubernetes.io/no-gateway";
 
 /// What every node may do with all objects of a resource: group, resource, subresource and verbs.
 const RULES: &[(&str, &str, &str, &[&str])] = &[
-    // Kubelets may not read these three. A node agent also does the jobs of a network plug-in, of kube-proxy and of the DNS server.
+    // Kubelets may not read these three. A node agent also does the jobs of a network plug-in, of kube-proxy and of the DNS
+    // server.
     ("", "nodes", "", READ),
     ("", "namespaces", "", READ),
     ("discovery.k8s.io", "endpointslices", "", READ),
@@ -114,7 +115,7 @@ impl NodeRequest<'_> {
         self.related()
     }
 
-    /// Kubelets may not do this. A node agent also creates and removes the folders of the built-in provisioner.
+    /// Kubelets may not do this. A node agent also creates and removes the directories of the built-in provisioner.
     fn is_for_provisioned_volumes(&self) -> bool {
         match self.attributes.verb {
             "list" | "watch" => self.attributes.label_selector.split_once('=') == Some((VOLUME_NODE_LABEL, self.node)),

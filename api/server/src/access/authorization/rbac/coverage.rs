@@ -19,10 +19,10 @@ const MISSING_LIMIT: usize = 1000;
 const SHOWN_TEXT_LIMIT_BYTES: usize = 256;
 
 /// One verb on one target.
-pub type Permission<'a> = (Target<'a>, &'a str);
+pub type Permission<'a> = (PermissionTarget<'a>, &'a str);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Target<'a> {
+pub enum PermissionTarget<'a> {
     Resource { group: &'a str, resource: &'a str, name: Option<&'a str> },
     Url(&'a str),
 }
@@ -56,18 +56,18 @@ impl<'a> Search<'a> {
                 for name in wanted.names.iter().map(|name| Some(&**name)).chain(wanted.names.is_empty().then_some(None)) {
                     let held =
                         self.narrow(&held, |rule| (&rule.names, name.map_or(rule.names.is_empty(), |name| rule.has_name(name))))?;
-                    self.compare_verbs(&held, wanted, Target::Resource { group, resource, name })?;
+                    self.compare_verbs(&held, wanted, PermissionTarget::Resource { group, resource, name })?;
                 }
             }
         }
         for url in &wanted.urls {
             let held = self.narrow(held, |rule| (&rule.urls, rule.has_url(url)))?;
-            self.compare_verbs(&held, wanted, Target::Url(url))?;
+            self.compare_verbs(&held, wanted, PermissionTarget::Url(url))?;
         }
         Some(())
     }
 
-    fn compare_verbs(&mut self, held: &[&Rule], wanted: &'a Rule, target: Target<'a>) -> Option<()> {
+    fn compare_verbs(&mut self, held: &[&Rule], wanted: &'a Rule, target: PermissionTarget<'a>) -> Option<()> {
         for verb in &wanted.verbs {
             if self.narrow(held, |rule| (&rule.verbs, rule.has_verb(verb)))?.is_empty() {
                 self.missing.push((target, verb));
@@ -101,8 +101,10 @@ pub fn describe(permissions: &[Permission<'_>]) -> String {
     let mut verbs_by_target: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for &(target, verb) in permissions {
         match target {
-            Target::Url(url) => lines.extend([format!("{{NonResourceURLs:{}, Verbs:{}}}", quoted(&[url]), quoted(&[verb]))]),
-            Target::Resource { group, resource, name } => {
+            PermissionTarget::Url(url) => {
+                lines.extend([format!("{{NonResourceURLs:{}, Verbs:{}}}", quoted(&[url]), quoted(&[verb]))])
+            }
+            PermissionTarget::Resource { group, resource, name } => {
                 let name = name.map(|name| format!(", ResourceNames:{}", quoted(&[name]))).unwrap_or_default();
                 let target = format!("APIGroups:{}, Resources:{}{name}", quoted(&[group]), quoted(&[resource]));
                 verbs_by_target.entry(target).or_default().push(verb);

@@ -1,8 +1,8 @@
 //! Fills the cache of a changed CRD while the feeder goes on.
 //!
 //! A new schema can prune and default the stored objects differently, so they must all be read again. Until then the new cache is
-//! *stale*: it has the objects of the old cache, and the feeder applies changes to it as to any other. That is enough for quotas and
-//! for the cleanup of a CRD, which need to know which objects exist. Requests for objects wait until the cache is refreshed.
+//! *stale*: it has the objects of the old cache, and the feeder applies changes to it as to any other. That is enough for quotas
+//! and for the cleanup of a CRD, which need to know which objects exist. Requests for objects wait until the cache is refreshed.
 
 use std::collections::HashSet;
 
@@ -11,7 +11,7 @@ use trireme_storage::model::Revision;
 use super::{ObjectMap, ResourceCache};
 
 impl ResourceCache {
-    /// Starts with the objects that the cache of the previous definition has at `revision`.
+    /// Starts with the objects that the cache of the previous CRD has at `revision`.
     pub fn begin_refresh(&self, previous: &Self, revision: Revision) {
         let objects = previous.snapshot(revision).objects;
         let mut state = self.state.lock();
@@ -20,7 +20,7 @@ impl ResourceCache {
     }
 
     /// `objects` were read from the store at the revision at which the refresh began. Objects that have changed since then are
-    /// already cached under the new definition.
+    /// already cached under the new CRD.
     pub fn finish_refresh(&self, mut objects: ObjectMap) {
         let mut state = self.state.lock();
         // The feeder may have filled the cache in the meantime.
@@ -40,7 +40,7 @@ impl ResourceCache {
         drop(stale_objects);
     }
 
-    /// Whether some objects were read under a previous definition.
+    /// Whether some objects were read under a previous CRD.
     pub fn is_stale(&self) -> bool {
         self.state.lock().changed_while_stale.is_some()
     }

@@ -18,7 +18,7 @@ pub const STOP_CONTROLLERS: &str = "mkdir -p /etc/kubernetes/manifests-before-tr
 
 /// The directory with the programs of a task of `cargo xtask`.
 pub fn programs(task: &str) -> PathBuf {
-    let directory = cache::folder().join(task).join("bin");
+    let directory = cache::dir().join(task).join("bin");
     assert!(directory.exists(), "run `cargo xtask {task}`");
     directory
 }

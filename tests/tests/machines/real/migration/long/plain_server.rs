@@ -87,9 +87,9 @@ async fn unusual_objects_and_old_tokens_survive_both_ways() {
         assert_eq!(user_of(&lab, token), "system:serviceaccount:default:robot");
     }
     assert!(m1.run("openssl x509 -noout -text -in /etc/trireme/pki/api.crt").contains("DNS:api.example.test"));
-    for (flags, complaint) in [("--clusterip 10.43.0.77", "already allocated"), ("--node-port 30077", "already allocated")] {
+    for (flags, problem) in [("--clusterip 10.43.0.77", "already allocated"), ("--node-port 30077", "already allocated")] {
         let kind = if flags.contains("node-port") { "nodeport" } else { "clusterip" };
-        assert!(try_kubectl(&lab, &format!("create service {kind} second --tcp 80 {flags}")).unwrap_err().contains(complaint));
+        assert!(try_kubectl(&lab, &format!("create service {kind} second --tcp 80 {flags}")).unwrap_err().contains(problem));
     }
     assert!(m1.refused(&import()).contains("this machine is in a Trireme cluster"));
 

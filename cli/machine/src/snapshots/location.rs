@@ -4,19 +4,19 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use trireme_system::spawn_blocking;
-use trireme_transport::certificates::create_private_folder;
+use trireme_transport::certificates::create_private_dir;
 
 use super::bucket::{Bucket, S3Settings};
 use crate::{master_data::UPLOAD_FILE, services::remove};
 
 pub(super) const S3_SCHEME: &str = "s3://";
 
-pub enum Place {
-    Folder(PathBuf),
+pub enum SnapshotLocation {
+    Directory(PathBuf),
     Bucket(Box<Bucket>),
 }
 
-impl Place {
+impl SnapshotLocation {
     /// `text` is a directory, or `s3://BUCKET/PREFIX`. Sends no request.
     ///
     /// # Errors
@@ -25,19 +25,19 @@ impl Place {
         let Some(path) = text.strip_prefix(S3_SCHEME) else {
             ensure!(Path::new(text).is_absolute(), "expected an absolute path, or s3://BUCKET/FOLDER");
             ensure!(s3.endpoint.is_none(), "with --snapshot-s3-endpoint, expected s3://BUCKET/FOLDER");
-            return Ok(Place::Folder(text.into()));
+            return Ok(SnapshotLocation::Directory(text.into()));
         };
-        Ok(Place::Bucket(Box::new(Bucket::new(path, s3)?)))
+        Ok(SnapshotLocation::Bucket(Box::new(Bucket::new(path, s3)?)))
     }
 
     pub(super) async fn list(&self) -> Result<Vec<String>> {
         match self {
-            Place::Folder(folder) => {
-                create_private_folder(folder)?;
-                let entries = std::fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))?;
+            SnapshotLocation::Directory(dir) => {
+                create_private_dir(dir)?;
+                let entries = std::fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))?;
                 entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
             }
-            Place::Bucket(bucket) => bucket.list().await,
+            SnapshotLocation::Bucket(bucket) => bucket.list().await,
         }
     }
 
@@ -49,20 +49,20 @@ impl Place {
         write: impl FnOnce(&Path) -> Result<()> + Send + 'static,
     ) -> Result<()> {
         let file = match self {
-            Place::Folder(folder) => folder.join(name),
-            Place::Bucket(_) => scratch.join(UPLOAD_FILE),
+            SnapshotLocation::Directory(dir) => dir.join(name),
+            SnapshotLocation::Bucket(_) => scratch.join(UPLOAD_FILE),
         };
         let target = file.clone();
         spawn_blocking(move || write(&target)).await??;
-        let Place::Bucket(bucket) = self else { return Ok(()) };
+        let SnapshotLocation::Bucket(bucket) = self else { return Ok(()) };
         let uploaded = bucket.put(name, &file).await;
         remove(&file).and(uploaded)
     }
 
     pub(super) async fn delete(&self, name: &str) -> Result<()> {
         match self {
-            Place::Folder(folder) => remove(folder.join(name)),
-            Place::Bucket(bucket) => bucket.delete(name).await,
+            SnapshotLocation::Directory(dir) => remove(dir.join(name)),
+            SnapshotLocation::Bucket(bucket) => bucket.delete(name).await,
         }
     }
 }

@@ -1,9 +1,9 @@
-//! The files in an engine's folder, and the atomic switch from one data folder to another.
+//! The files in an engine's directory, and the atomic switch from one data directory to another.
 //!
 //! ```text
 //! FORMAT        the number of the format; written first, and checked before anything is changed
 //! reserve       the disk reserve; see `reserve`
-//! DATA          the name of the current data folder; if it does not exist, data-1
+//! DATA          the name of the current data directory; if it does not exist, data-1
 //! data-N/       RocksDB's files
 //! checkpoint-N/ snapshots that are being read; removed when the engine is opened
 //! stage-N/      snapshots that are being received; removed when the engine is opened
@@ -27,21 +27,21 @@ const DATA_FILE: &str = "DATA";
 const DATA_PREFIX: &str = "data-";
 const TEMPORARY_PREFIXES: [&str; 3] = [DATA_PREFIX, "checkpoint-", "stage-"];
 
-/// Checks the folder's format, or creates the folder.
+/// Checks the directory's format, or creates the directory.
 pub(super) fn prepare(root: &Path) -> Result<(), EngineError> {
     if is_initialized(root)? {
         return Ok(());
     }
-    files::create_folder(root)?;
+    files::create_dir(root)?;
     files::write_format(root, FORMAT)
 }
 
-/// Whether the folder belongs to an engine. Checks its format and changes nothing.
+/// Whether the directory belongs to an engine. Checks its format and changes nothing.
 pub(super) fn is_initialized(root: &Path) -> Result<bool, EngineError> {
     Ok(files::read_format(root, FORMAT)?.is_some())
 }
 
-/// The number of the current data folder.
+/// The number of the current data directory.
 pub fn current_data(root: &Path) -> Result<u64, EngineError> {
     let path = root.join(DATA_FILE);
     let Some(content) = files::read_file(&path)? else {
@@ -52,7 +52,7 @@ pub fn current_data(root: &Path) -> Result<u64, EngineError> {
     number.ok_or_else(|| EngineError::Corruption(format!("{} names no data directory", path.display())))
 }
 
-/// Switches to another data folder.
+/// Switches to another data directory.
 pub(super) fn set_current_data(root: &Path, number: u64) -> Result<(), EngineError> {
     files::replace_file(root, DATA_FILE, &format!("{DATA_PREFIX}{number}\n"))
 }
@@ -61,29 +61,29 @@ pub fn data_path(root: &Path, number: u64) -> PathBuf {
     root.join(format!("{DATA_PREFIX}{number}"))
 }
 
-/// Whether the current data folder exists.
+/// Whether the current data directory exists.
 pub fn has_data(root: &Path) -> Result<bool, EngineError> {
     let path = data_path(root, current_data(root)?);
     path.try_exists().map_err(io_error("cannot read", &path))
 }
 
-/// A temporary folder, for a database that is converted from another format.
+/// A temporary directory, for a database that is converted from another format.
 pub fn conversion_path(root: &Path) -> PathBuf {
     root.join("stage-conversion")
 }
 
-/// Removes the temporary folders of an earlier process. The caller must hold the lock of the current data folder.
+/// Removes the temporary directories of an earlier process. The caller must hold the lock of the current data directory.
 pub(super) fn remove_leftovers(root: &Path, current: u64) -> Result<(), EngineError> {
-    remove_folders(root, Some(&data_path(root, current)))
+    remove_dirs(root, Some(&data_path(root, current)))
 }
 
-/// Removes every database from a folder whose data have another format.
+/// Removes every database from a directory whose data have another format.
 pub fn remove_all_data(root: &Path) -> Result<(), EngineError> {
-    remove_folders(root, None)?;
+    remove_dirs(root, None)?;
     files::remove_file(&root.join(DATA_FILE))
 }
 
-fn remove_folders(root: &Path, keep: Option<&Path>) -> Result<(), EngineError> {
+fn remove_dirs(root: &Path, keep: Option<&Path>) -> Result<(), EngineError> {
     for entry in fs::read_dir(root).map_err(io_error("cannot list", root))? {
         let path = entry.map_err(io_error("cannot list", root))?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -94,7 +94,7 @@ fn remove_folders(root: &Path, keep: Option<&Path>) -> Result<(), EngineError> {
     Ok(())
 }
 
-/// The total size of the files in a data folder.
+/// The total size of the files in a data directory.
 pub(super) fn size_bytes(data: &Path) -> u64 {
     size_of_files(data, |_| true)
 }

@@ -1,4 +1,4 @@
-//! The kubelet's answers: `answers/SUBJECT.txt` has the name of each case, and its lines indented below it.
+//! The kubelet's responses: `answers/SUBJECT.txt` has the name of each case, and its lines indented below it.
 
 use std::{collections::BTreeMap, fmt::Write, fs, path::PathBuf};
 
@@ -7,32 +7,32 @@ use crate::case::{self, Case};
 const INDENT: &str = "    ";
 
 /// The lines of each case, by its name.
-pub type Answers = BTreeMap<String, Vec<String>>;
+pub type Responses = BTreeMap<String, Vec<String>>;
 
-fn folder() -> PathBuf {
-    case::folder().join("answers")
+fn dir() -> PathBuf {
+    case::dir().join("answers")
 }
 
-pub fn load() -> Answers {
-    let mut answers = Answers::new();
-    for entry in fs::read_dir(folder()).unwrap() {
+pub fn load() -> Responses {
+    let mut responses = Responses::new();
+    for entry in fs::read_dir(dir()).unwrap() {
         let text = fs::read_to_string(entry.unwrap().path()).unwrap();
         let mut name = "";
         for line in text.lines().filter(|line| !line.is_empty()) {
             match line.strip_prefix(INDENT) {
-                Some(line) => answers.entry(name.to_owned()).or_default().push(line.to_owned()),
+                Some(line) => responses.entry(name.to_owned()).or_default().push(line.to_owned()),
                 None => name = line,
             }
         }
     }
-    answers
+    responses
 }
 
-/// Writes the answers of `cases`, and drops all others.
-pub fn save(cases: &[Case], answers: &Answers) {
+/// Writes the responses of `cases`, and drops all others.
+pub fn save(cases: &[Case], responses: &Responses) {
     let mut files: BTreeMap<&str, String> = BTreeMap::new();
     for case in cases.iter().filter(|case| case.upstream.is_none()) {
-        let Some(lines) = answers.get(&case.name) else { continue };
+        let Some(lines) = responses.get(&case.name) else { continue };
         let text = files.entry(&case.subject).or_default();
         writeln!(text, "{}", case.name).unwrap();
         for line in lines {
@@ -40,7 +40,7 @@ pub fn save(cases: &[Case], answers: &Answers) {
         }
     }
     for (subject, text) in files {
-        fs::write(folder().join(format!("{subject}.txt")), text).unwrap();
+        fs::write(dir().join(format!("{subject}.txt")), text).unwrap();
     }
 }
 
@@ -63,14 +63,14 @@ pub fn difference(expected: &[String], found: &[String]) -> String {
 }
 
 #[test]
-fn every_case_has_an_answer_and_every_answer_a_case() {
+fn every_case_has_an_response_and_every_response_a_case() {
     use crate::node::NodeKind;
 
     let cases = case::load();
-    let answers = load();
+    let responses = load();
     for case in &cases {
         for node in [NodeKind::Embedded, NodeKind::Cri] {
-            case.expected(node, answers.get(&case.name)).unwrap_or_else(|error| panic!("{}: {error}", case.name));
+            case.expected(node, responses.get(&case.name)).unwrap_or_else(|error| panic!("{}: {error}", case.name));
         }
         if let Some(difference) = &case.differs {
             assert!(!difference.because.is_empty() && difference.kubelet != difference.trireme, "{}", case.name);
@@ -79,7 +79,7 @@ fn every_case_has_an_answer_and_every_answer_a_case() {
             assert!(upstream.source.contains(".go"), "{}: the source must name a file", case.name);
         }
     }
-    for name in answers.keys() {
+    for name in responses.keys() {
         assert!(cases.iter().any(|case| &case.name == name), "there is no case {name}");
     }
 }

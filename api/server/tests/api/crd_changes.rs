@@ -18,29 +18,28 @@ async fn create(server: &TestServer, name: &str) -> Value {
     created.json()
 }
 
-async fn add_default(server: &TestServer, definition: &str, field: &str) {
+async fn add_default(server: &TestServer, crd: &str, field: &str) {
     let path = format!("/spec/versions/0/schema/openAPIV3Schema/properties/{field}");
     let patch = json!([{ "op": "add", "path": path, "value": { "type": "integer", "default": 7 } }]);
-    assert_eq!(server.patch(definition, "json", &patch).await.code, 200);
+    assert_eq!(server.patch(crd, "json", &patch).await.code, 200);
 }
 
 #[tokio::test]
-async fn other_kinds_are_served_while_the_objects_of_a_changed_definition_are_read() {
+async fn other_kinds_are_served_while_the_objects_of_a_changed_crd_are_read() {
     let store = empty_store();
     let member = MemberStore::new(store.clone(), Duration::ZERO);
     let server = TestServer::with_wrapper(store, member.clone()).await.leading_without_controllers();
-    let definition =
-        server.define_widgets(json!({ "type": "object", "properties": { "a": { "type": "integer" } } }), &["v1"]).await;
+    let crd = server.define_widgets(json!({ "type": "object", "properties": { "a": { "type": "integer" } } }), &["v1"]).await;
     create(&server, "deleted").await;
     let last_seen = create(&server, "kept").await.at("metadata.resourceVersion").text().to_owned();
 
     member.holds_visits.store(true, Ordering::Relaxed);
-    add_default(&server, &definition, "first").await;
+    add_default(&server, &crd, "first").await;
     assert_eq!(server.post(MAPS, &json!({ "metadata": { "name": "m" } })).await.code, 201);
     assert_eq!(server.get(&format!("{MAPS}/m")).await.code, 200);
     let mut list = pin!(server.get(WIDGETS));
-    // The definition changes again, and so do its objects.
-    add_default(&server, &definition, "second").await;
+    // The CRD changes again, and so do its objects.
+    add_default(&server, &crd, "second").await;
     create(&server, "new").await;
     assert_eq!(server.delete(&format!("{WIDGETS}/deleted")).await.code, 200);
     for _ in 0..10 {

@@ -7,12 +7,12 @@ use super::plugin::{Draft, Plugin, WriteRequest};
 use crate::objects::target::TransactionExtras;
 
 /// Ten times the largest number that `make bench-growth` measures.
-const DEFINITIONS_LIMIT: usize = 10_000;
+const CRDS_LIMIT: usize = 10_000;
 
-pub struct DefinitionLimit;
+pub struct CrdLimit;
 
 #[async_trait]
-impl Plugin for DefinitionLimit {
+impl Plugin for CrdLimit {
     fn handles(&self, resource: &Resource) -> bool {
         resource.is(BuiltIn::CustomResourceDefinitions)
     }
@@ -22,8 +22,8 @@ impl Plugin for DefinitionLimit {
         WriteRequest { objects, target, .. }: &WriteRequest<'_>,
         draft: &Draft<'_>,
     ) -> Result<TransactionExtras, Status> {
-        if draft.old.is_none() && objects.cache(&target.resource)?.object_count() >= DEFINITIONS_LIMIT {
-            let why = format!("a cluster may have {DEFINITIONS_LIMIT} CustomResourceDefinitions; delete unused ones first");
+        if draft.old.is_none() && objects.cache(&target.resource)?.object_count() >= CRDS_LIMIT {
+            let why = format!("a cluster may have {CRDS_LIMIT} CustomResourceDefinitions; delete unused ones first");
             return Err(target.forbidden(&why));
         }
         Ok(TransactionExtras::default())

@@ -26,7 +26,7 @@ use crate::{
     objects::{
         cache::{CachedObject, Filter, ObjectMap},
         metadata,
-        target::Target,
+        target::WriteTarget,
     },
     verbs::delete::{DeleteOptions, delete_object},
     write::Write,
@@ -35,7 +35,7 @@ use crate::{
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 const CONCURRENT_DELETIONS: usize = 64;
 
-/// The definitions without their schemas, by name.
+/// The CRDs without their schemas, by name.
 type Summaries = Vec<Summary>;
 
 struct Summary {
@@ -48,7 +48,7 @@ struct Summary {
 }
 
 #[derive(Clone)]
-struct Definitions {
+struct Crds {
     server: Arc<ApiServer>,
     context: RequestContext,
     resource: Arc<Resource>,
@@ -57,12 +57,12 @@ struct Definitions {
 pub async fn run(server: &Arc<ApiServer>, context: &RequestContext) {
     let Some(resource) = server.objects.resource(BuiltIn::CustomResourceDefinitions).cloned() else { return };
     let Some(mut changes) = server.objects.caches().get(&resource).map(Changes::of) else { return };
-    let definitions = Definitions { server: server.clone(), context: context.clone(), resource };
+    let crds = Crds { server: server.clone(), context: context.clone(), resource };
     let mut summaries = Summaries::new();
     let mut cleanups = HashMap::new();
     loop {
         changes.wait().await;
-        while let Err(error) = definitions.reconcile(&changes, &mut summaries, &mut cleanups).await {
+        while let Err(error) = crds.reconcile(&changes, &mut summaries, &mut cleanups).await {
             tracing::warn!(error = error.message, "failed to update the status of a CustomResourceDefinition; retrying");
             let _ = tokio::time::timeout(RETRY_DELAY, changes.wait()).await;
         }
@@ -89,8 +89,8 @@ fn summarize(objects: &ObjectMap, known: Summaries) -> Summaries {
     summaries.collect()
 }
 
-impl Definitions {
-    /// `cleanups` has the running ones, by the UID of their definition.
+impl Crds {
+    /// `cleanups` has the running ones, by the UID of their CRD.
     async fn reconcile(
         &self,
         changes: &Changes,
@@ -130,8 +130,8 @@ impl Definitions {
             status::update(&mut updated, group, now);
             if updated != **summary {
                 let group = group.clone();
-                match self.edit(summary, move |definition| status::update(definition, &group, now)).await {
-                    // A definition that is refused, for example as too large, must not block the others.
+                match self.edit(summary, move |crd| status::update(crd, &group, now)).await {
+                    // A CRD that is refused, for example as too large, must not block the others.
                     Err(error) if error.code < 500 => outcome = Err(error),
                     written => return written,
                 }
@@ -140,19 +140,19 @@ impl Definitions {
         outcome
     }
 
-    /// Does nothing if the definition is gone, or if a new one has its name.
+    /// Does nothing if the CRD is gone, or if a new one has its name.
     async fn edit(&self, summary: &Value, change: impl Fn(&mut Value) + Send + Sync + 'static) -> Result<(), Status> {
         let target =
-            Target { resource: self.resource.clone(), namespace: None, name: metadata::text(summary, "name").to_owned() };
+            WriteTarget { resource: self.resource.clone(), namespace: None, name: metadata::text(summary, "name").to_owned() };
         let Self { server, context, .. } = self.clone();
         let uid = summary.at("metadata.uid").clone();
-        let change_if_same = move |definition: &mut Value| {
-            if definition.at("metadata.uid") == &uid {
-                change(definition);
+        let change_if_same = move |crd: &mut Value| {
+            if crd.at("metadata.uid") == &uid {
+                change(crd);
             }
         };
         let write = async move { Write::own(&server.writer, &context, target).edit(Part::Status, &change_if_same).await };
-        // A definition can have megabytes.
+        // A CRD can have megabytes.
         ignore_missing(self.server.limits.work_pool().run_future(CallerClass::ControlLoops, write).await)
     }
 
@@ -177,32 +177,32 @@ impl Definitions {
     async fn clean_up(&self, name: &str, summary: &Value) -> Result<(), Status> {
         loop {
             let catalogue = self.server.objects.caches().catalogue();
-            let Some(definition) = catalogue.definition(name).filter(|definition| definition.is_terminating) else { break };
-            let Some(cache) = catalogue.cache(&definition.versions.stored).filter(|cache| cache.object_count() > 0) else {
+            let Some(crd) = catalogue.crd(name).filter(|crd| crd.is_terminating) else { break };
+            let Some(cache) = catalogue.cache(&crd.versions.stored).filter(|cache| cache.object_count() > 0) else {
                 break;
             };
             let objects: Vec<_> = cache.snapshot(Revision::default()).objects.values().cloned().collect();
             for chunk in objects.chunks(CONCURRENT_DELETIONS) {
-                join_all(chunk.iter().map(|object| self.delete(&definition.versions, object)))
+                join_all(chunk.iter().map(|object| self.delete(&crd.versions, object)))
                     .await
                     .into_iter()
                     .try_for_each(ignore_missing)?;
             }
-            // Objects with finalizers remain. The subscription ends early if the definition changes.
+            // Objects with finalizers remain. The subscription ends early if the CRD changes.
             let (_, mut subscription) = cache.snapshot_and_subscribe(Filter::default(), Revision::default());
             while cache.object_count() > 0 && subscription.next().await.is_some() {}
         }
         let now = self.server.objects.now();
-        self.edit(summary, move |definition| status::finish_cleanup(definition, now)).await
+        self.edit(summary, move |crd| status::finish_cleanup(crd, now)).await
     }
 
     async fn delete(&self, versions: &Versions, object: &CachedObject) -> Result<(), Status> {
-        // In its own version, an object needs no conversion webhook, which is often removed before the definition.
+        // In its own version, an object needs no conversion webhook, which is often removed before the CRD.
         let resource =
             versions.served.iter().find(|version| version.api_version == object.api_version()).unwrap_or(&versions.stored);
         let namespace = object.namespace().map(str::to_owned);
         let name = object.name().to_owned();
-        let target = Target { resource: resource.clone(), namespace, name };
+        let target = WriteTarget { resource: resource.clone(), namespace, name };
         delete_object(Write::own(&self.server.writer, &self.context, target), DeleteOptions::default()).await.map(drop)
     }
 }

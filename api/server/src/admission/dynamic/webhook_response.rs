@@ -10,7 +10,7 @@ use trireme_schema::{json::Json, normalize::decode_base64, parse::parse_json};
 use super::webhook::{Phase, Webhook};
 use crate::outbound::webhook::decode;
 
-pub struct WebhookAnswer {
+pub struct WebhookResponse {
     /// `None` if the webhook allows the request.
     pub refusal: Option<Status>,
     /// The operations of a JSON patch; `None` if there are none.
@@ -40,8 +40,8 @@ struct Response {
 }
 
 /// # Errors
-/// Why the answer counts as a failed call.
-pub fn read(webhook: &Webhook, uid: &str, body: &[u8]) -> Result<WebhookAnswer, String> {
+/// Why the response counts as a failed call.
+pub fn read(webhook: &Webhook, uid: &str, body: &[u8]) -> Result<WebhookResponse, String> {
     let undecodable = |why: String| format!("failed to call webhook: the response is not an AdmissionReview: {why}");
     let review = decode::response("admission.k8s.io.v1.AdmissionReview", body).map_err(undecodable)?;
     let response = verify(webhook, uid, review).map_err(|why| format!("received invalid webhook response: {why}"))?;
@@ -52,7 +52,7 @@ pub fn read(webhook: &Webhook, uid: &str, body: &[u8]) -> Result<WebhookAnswer, 
     }
     let patch = patch.map(|patch| read_patch(&patch)).transpose();
     let patch = patch.map_err(|why| format!("received undecodable patch in webhook response: {why}"))?;
-    Ok(WebhookAnswer {
+    Ok(WebhookResponse {
         refusal: (!is_allowed).then(|| refusal(&webhook.name, &response.status.unwrap_or_default())),
         patch: patch.filter(|patch| !patch.is_zero()),
         warnings: response.warnings.unwrap_or_default(),

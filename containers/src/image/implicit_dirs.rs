@@ -1,8 +1,8 @@
-//! Folders that a layer has files in, but no entry for. They keep the owner and mode that they have in the layers below, as in
-//! containerd (`mkparent` in `pkg/archive/tar.go`).
+//! Directories that a layer has files in, but no entry for. They keep the owner and mode that they have in the layers below, as
+//! in containerd (`mkparent` in `pkg/archive/tar.go`).
 //!
 //! Images share a layer whatever is below it, so the layer cannot have these attributes itself. An image that needs them gets one
-//! more layer on top, with nothing but folders: overlayfs shows the attributes of the topmost folder of each name.
+//! more layer on top, with nothing but directories: overlayfs shows the attributes of the topmost directory of each name.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,34 +17,35 @@ use nix::{errno::Errno, fcntl::OFlag, sys::stat::futimens};
 
 use super::{
     attributes::{Attributes, OPAQUE_ATTRIBUTE},
-    unpack::open_folder_in_root,
+    unpack::open_dir_in_root,
 };
 
 /// An unpacked layer.
 pub(super) struct Layer {
     pub root: PathBuf,
     /// Relative to the root, and without symbolic links.
-    pub implicit_folders: BTreeSet<PathBuf>,
+    pub implicit_dirs: BTreeSet<PathBuf>,
 }
 
-/// The stored form of a layer's implicit folders: each path ends with a zero.
-pub(super) fn encode(folders: &BTreeSet<PathBuf>) -> Vec<u8> {
-    folders.iter().flat_map(|folder| [folder.as_os_str().as_bytes(), b"\0"].concat()).collect()
+/// The stored form of a layer's implicit directories: each path ends with a zero.
+pub(super) fn encode(dirs: &BTreeSet<PathBuf>) -> Vec<u8> {
+    dirs.iter().flat_map(|dir| [dir.as_os_str().as_bytes(), b"\0"].concat()).collect()
 }
 
 pub(super) fn decode(bytes: &[u8]) -> BTreeSet<PathBuf> {
     bytes.split(|byte| *byte == 0).filter(|path| !path.is_empty()).map(|path| OsStr::from_bytes(path).into()).collect()
 }
 
-/// The folders of the additional layer, with all folders above them. Empty if the image needs none. `layers` start with the topmost.
+/// The directories of the additional layer, with all directories above them. Empty if the image needs none. `layers` start with
+/// the topmost.
 pub(super) fn plan_top_layer(layers: &[Layer]) -> io::Result<BTreeMap<PathBuf, Attributes>> {
-    let implicit = layers.iter().flat_map(|layer| &layer.implicit_folders);
-    let candidates: BTreeSet<&Path> = implicit.flat_map(|folder| folder.ancestors()).collect();
+    let implicit = layers.iter().flat_map(|layer| &layer.implicit_dirs);
+    let candidates: BTreeSet<&Path> = implicit.flat_map(|dir| dir.ancestors()).collect();
     let all_layers: Vec<usize> = (0..layers.len()).collect();
     let mut merged: BTreeMap<&Path, Vec<usize>> = BTreeMap::new();
     let mut shown: BTreeMap<&Path, Attributes> = BTreeMap::new();
     let mut planned = BTreeMap::new();
-    // A folder comes before those in it.
+    // A directory comes before those in it.
     for path in candidates {
         let sources = match path.parent() {
             Some(parent) => merged_layers(layers, &merged[parent], path)?,
@@ -57,7 +58,7 @@ pub(super) fn plan_top_layer(layers: &[Layer]) -> io::Result<BTreeMap<PathBuf, A
         match listed_attributes(&layers[topmost..], path)? {
             Some(listed) if !listed.gives_same_access(&own) => {
                 shown.insert(path, listed);
-                planned.extend(path.ancestors().map(|folder| (folder.to_owned(), shown[folder].clone())));
+                planned.extend(path.ancestors().map(|dir| (dir.to_owned(), shown[dir].clone())));
             }
             _ => drop(shown.insert(path, own)),
         }
@@ -65,42 +66,44 @@ pub(super) fn plan_top_layer(layers: &[Layer]) -> io::Result<BTreeMap<PathBuf, A
     Ok(planned)
 }
 
-/// Creates the planned folders in `root`, which is empty.
+/// Creates the planned directories in `root`, which is empty.
 pub(super) fn write_top_layer(planned: &BTreeMap<PathBuf, Attributes>, root: &Path) -> io::Result<()> {
     for path in planned.keys() {
         fs::create_dir_all(root.join(path))?;
     }
     for (path, attributes) in planned {
-        let folder = File::open(root.join(path))?;
-        attributes.apply(&folder)?;
-        futimens(&folder, &attributes.modified, &attributes.modified)?;
+        let dir = File::open(root.join(path))?;
+        attributes.apply(&dir)?;
+        futimens(&dir, &attributes.modified, &attributes.modified)?;
     }
     Ok(())
 }
 
-/// The layers whose folders overlayfs merges at `path`. In those of `parent_layers`, everything above the path is a real folder.
+/// The layers whose directories overlayfs merges at `path`. In those of `parent_layers`, everything above the path is a real
+/// directory.
 fn merged_layers(layers: &[Layer], parent_layers: &[usize], path: &Path) -> io::Result<Vec<usize>> {
     let mut merged = Vec::new();
     for &number in parent_layers {
-        let folder = layers[number].root.join(path);
-        match folder.symlink_metadata() {
+        let dir = layers[number].root.join(path);
+        match dir.symlink_metadata() {
             Ok(found) if found.is_dir() => merged.push(number),
             Ok(_) => break,
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             Err(error) => return Err(error),
         }
-        if xattr::get(&folder, OPAQUE_ATTRIBUTE).is_ok_and(|value| value.is_some()) {
+        if xattr::get(&dir, OPAQUE_ATTRIBUTE).is_ok_and(|value| value.is_some()) {
             break;
         }
     }
     Ok(merged)
 }
 
-/// The attributes in the topmost layer that has an entry for the folder. `None` if there is none, or the entry is no folder.
+/// The attributes in the topmost layer that has an entry for the directory. `None` if there is none, or the entry is no
+/// directory.
 fn listed_attributes(layers: &[Layer], path: &Path) -> io::Result<Option<Attributes>> {
-    for layer in layers.iter().filter(|layer| !layer.implicit_folders.contains(path)) {
-        match open_folder_in_root(File::open(&layer.root)?, path, OFlag::O_RDONLY) {
-            Ok(folder) => return Attributes::of(&folder.into()).map(Some),
+    for layer in layers.iter().filter(|layer| !layer.implicit_dirs.contains(path)) {
+        match open_dir_in_root(File::open(&layer.root)?, path, OFlag::O_RDONLY) {
+            Ok(dir) => return Attributes::of(&dir.into()).map(Some),
             Err(Errno::ENOENT) => {}
             Err(Errno::ENOTDIR | Errno::ELOOP) => break,
             Err(error) => return Err(error.into()),

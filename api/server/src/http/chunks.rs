@@ -1,4 +1,4 @@
-//! The next bytes of a streamed body. Small parts are joined, because each piece costs a frame and often a system call. Large
+//! The next bytes of a streamed body. Small parts are joined, because each chunk costs a frame and often a system call. Large
 //! parts stay shared with the cache, so that slow clients do not each hold a copy.
 
 use std::collections::VecDeque;
@@ -8,13 +8,13 @@ use bytes::Bytes;
 const SHARED_MINIMUM_BYTES: usize = 16 * 1024;
 
 #[derive(Default)]
-pub struct Pieces {
+pub struct Chunker {
     complete: VecDeque<Bytes>,
     open: Vec<u8>,
     size_bytes: usize,
 }
 
-impl Pieces {
+impl Chunker {
     pub fn size_bytes(&self) -> usize {
         self.size_bytes
     }
@@ -39,7 +39,7 @@ impl Pieces {
 
     pub fn pop(&mut self) -> Option<Bytes> {
         self.close();
-        self.complete.pop_front().inspect(|piece| self.size_bytes -= piece.len())
+        self.complete.pop_front().inspect(|chunk| self.size_bytes -= chunk.len())
     }
 
     fn close(&mut self) {

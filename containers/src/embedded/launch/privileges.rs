@@ -11,7 +11,7 @@ use rustix::{
 
 use super::config::Process;
 use crate::embedded::{
-    failure::{Failure, Step},
+    failure::{Failure, FailureContext},
     spec::capability_number,
 };
 

@@ -7,11 +7,11 @@ use tokio::{sync::oneshot, time::timeout};
 const LIMIT: Duration = Duration::from_secs(10);
 
 /// Dropping it frees the permit.
-pub struct Sending {
+pub struct TimedPermit {
     _sent: oneshot::Sender<()>,
 }
 
-impl Sending {
+impl TimedPermit {
     pub fn holding(permit: impl Send + 'static) -> Self {
         let (sender, sent) = oneshot::channel();
         tokio::spawn(async move {

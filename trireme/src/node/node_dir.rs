@@ -1,7 +1,7 @@
-//! Records which node owns a data folder, and which runtime runs its containers: written at the first start, checked at every
+//! Records which node owns a data directory, and which runtime runs its containers: written at the first start, checked at every
 //! later one.
 //!
-//! An agent deletes everything in its folder that belongs to no pod of its cluster, so it must never start in the folder of
+//! An agent deletes everything in its directory that belongs to no pod of its cluster, so it must never start in the directory of
 //! another node.
 
 use std::path::Path;
@@ -16,48 +16,44 @@ use trireme_transport::certificates::{Certificate, write_private};
 const FORMAT: u32 = 1;
 const DIGEST_BYTES: usize = 8;
 const FILE_NAME: &str = "node.json";
-/// Has a digest of the public key of the cluster's authority. A folder may lack it. While the authority is replaced, it has a line
+/// Has a digest of the public key of the cluster's CA. A directory may lack it. While the CA is replaced, it has a line
 /// for each.
 const KEY_FILE_NAME: &str = "authority-key";
 
 /// The content of `node.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub struct NodeFolder {
+pub struct NodeDir {
     format: u32,
-    /// A digest of the certificate of the cluster's authority, as it was at the first start.
+    /// A digest of the certificate of the cluster's CA, as it was at the first start.
     cluster: String,
     node: String,
     /// The runtime that runs the containers; never [`RuntimeChoice::Auto`].
     pub runtime: RuntimeChoice,
 }
 
-/// Identifies the cluster whose authority has this certificate, PEM. A new certificate for the same key is of the same cluster, and so
-/// is an authority that the node has trusted together with the old one.
-pub fn cluster_id(folder: &Path, authority: &str) -> Result<String> {
-    let recorded = recorded_keys(folder);
-    Ok(match read(folder)? {
-        Some(found) if key_digests(authority)?.iter().any(|digest| recorded.contains(digest)) => found.cluster,
-        _ => short_digest(authority.as_bytes()),
+/// Identifies the cluster whose CA has this certificate, PEM. A new certificate for the same key is of the same cluster, and so
+/// is a CA that the node has trusted together with the old one.
+pub fn cluster_id(dir: &Path, ca: &str) -> Result<String> {
+    let recorded = recorded_keys(dir);
+    Ok(match read(dir)? {
+        Some(found) if key_digests(ca)?.iter().any(|digest| recorded.contains(digest)) => found.cluster,
+        _ => short_digest(ca.as_bytes()),
     })
 }
 
-/// Call it only for a folder that belongs to this authority's cluster.
-pub fn record_key(folder: &Path, authority: &str) -> Result<()> {
-    let digests = key_digests(authority)?;
-    if recorded_keys(folder) == digests {
-        Ok(())
-    } else {
-        write_private(&folder.join(KEY_FILE_NAME), digests.join("\n").as_bytes())
-    }
+/// Call it only for a directory that belongs to this CA's cluster.
+pub fn record_key(dir: &Path, ca: &str) -> Result<()> {
+    let digests = key_digests(ca)?;
+    if recorded_keys(dir) == digests { Ok(()) } else { write_private(&dir.join(KEY_FILE_NAME), digests.join("\n").as_bytes()) }
 }
 
-fn recorded_keys(folder: &Path) -> Vec<String> {
-    std::fs::read_to_string(folder.join(KEY_FILE_NAME)).unwrap_or_default().lines().map(str::to_owned).collect()
+fn recorded_keys(dir: &Path) -> Vec<String> {
+    std::fs::read_to_string(dir.join(KEY_FILE_NAME)).unwrap_or_default().lines().map(str::to_owned).collect()
 }
 
-fn key_digests(authority: &str) -> Result<Vec<String>> {
-    let certificates = Certificate::parse_all(authority).context("ca.crt has no usable certificate")?;
+fn key_digests(ca: &str) -> Result<Vec<String>> {
+    let certificates = Certificate::parse_all(ca).context("ca.crt has no usable certificate")?;
     Ok(certificates.iter().map(|certificate| certificate.key_digest[..2 * DIGEST_BYTES].to_owned()).collect())
 }
 
@@ -65,24 +61,24 @@ fn short_digest(bytes: &[u8]) -> String {
     Sha256::digest(bytes).iter().take(DIGEST_BYTES).map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Checks that the folder belongs to this node, or to none yet (`None`).
+/// Checks that the directory belongs to this node, or to none yet (`None`).
 ///
 /// # Errors
 /// If it belongs to another cluster or node, or has a newer format. Nothing is changed.
-pub fn check(folder: &Path, cluster: &str, node: &str) -> Result<Option<NodeFolder>> {
-    let Some(found) = read(folder)? else { return Ok(None) };
+pub fn check(dir: &Path, cluster: &str, node: &str) -> Result<Option<NodeDir>> {
+    let Some(found) = read(dir)? else { return Ok(None) };
     if found.cluster != cluster {
-        bail!("the data directory {} belongs to a node of another cluster; nothing was changed", folder.display());
+        bail!("the data directory {} belongs to a node of another cluster; nothing was changed", dir.display());
     }
     if found.node != node {
-        bail!("the data directory {} belongs to the node {}, not to {node}; nothing was changed", folder.display(), found.node);
+        bail!("the data directory {} belongs to the node {}, not to {node}; nothing was changed", dir.display(), found.node);
     }
     Ok(Some(found))
 }
 
-/// Reads `node.json`; `None` if the folder has none yet.
-pub fn read(folder: &Path) -> Result<Option<NodeFolder>> {
-    let path = folder.join(FILE_NAME);
+/// Reads `node.json`; `None` if the directory has none yet.
+pub fn read(dir: &Path) -> Result<Option<NodeDir>> {
+    let path = dir.join(FILE_NAME);
     let text = match std::fs::read(&path) {
         Ok(text) => text,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
@@ -106,24 +102,24 @@ pub fn read(folder: &Path) -> Result<Option<NodeFolder>> {
 /// The runtime to use: the one that ran the containers before, so that no second runtime starts them again.
 ///
 /// # Errors
-/// If the settings name another runtime than the folder.
-pub fn resolve_runtime(folder: &Path, found: Option<&NodeFolder>, wanted: RuntimeChoice) -> Result<RuntimeChoice> {
+/// If the settings name another runtime than the directory.
+pub fn resolve_runtime(dir: &Path, found: Option<&NodeDir>, wanted: RuntimeChoice) -> Result<RuntimeChoice> {
     match found {
         None => Ok(wanted),
         Some(found) if wanted == RuntimeChoice::Auto || wanted == found.runtime => Ok(found.runtime),
         Some(found) => bail!(
             "the pods in {} are run by the runtime {}, not by {}; keep it, or choose another data directory",
-            folder.display(),
+            dir.display(),
             name(found.runtime),
             name(wanted)
         ),
     }
 }
 
-/// Records that the folder belongs to this node.
-pub fn claim(folder: &Path, cluster: &str, node: &str, runtime: RuntimeChoice) -> Result<()> {
-    let own = NodeFolder { format: FORMAT, cluster: cluster.to_owned(), node: node.to_owned(), runtime };
-    write_private(&folder.join(FILE_NAME), &serde_json::to_vec_pretty(&own)?)
+/// Records that the directory belongs to this node.
+pub fn claim(dir: &Path, cluster: &str, node: &str, runtime: RuntimeChoice) -> Result<()> {
+    let own = NodeDir { format: FORMAT, cluster: cluster.to_owned(), node: node.to_owned(), runtime };
+    write_private(&dir.join(FILE_NAME), &serde_json::to_vec_pretty(&own)?)
 }
 
 fn name(runtime: RuntimeChoice) -> String {
@@ -133,30 +129,31 @@ fn name(runtime: RuntimeChoice) -> String {
 
 #[cfg(test)]
 mod tests {
-    use trireme_transport::certificates::Authority;
+    use trireme_transport::certificates::CertificateAuthority;
 
     use super::*;
 
     #[test]
-    fn the_cluster_stays_the_same_while_the_key_of_its_authority_does() {
-        let [folder, own, other] = [(); 3].map(|()| tempfile::tempdir().unwrap());
-        let open = |pki: &Path, now: &str| Authority::open(pki, now.parse().unwrap()).unwrap().certificate().to_owned();
+    fn the_cluster_stays_the_same_while_the_key_of_its_ca_does() {
+        let [dir, own, other] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+        let open =
+            |pki: &Path, now: &str| CertificateAuthority::open(pki, now.parse().unwrap()).unwrap().certificate().to_owned();
         let first = open(own.path(), "2030-01-02T00:00:00Z");
-        let cluster = cluster_id(folder.path(), &first).unwrap();
-        claim(folder.path(), &cluster, "node-1", RuntimeChoice::Hollow).unwrap();
-        record_key(folder.path(), &first).unwrap();
+        let cluster = cluster_id(dir.path(), &first).unwrap();
+        claim(dir.path(), &cluster, "node-1", RuntimeChoice::Hollow).unwrap();
+        record_key(dir.path(), &first).unwrap();
         let [replaced, foreign] = [&own, &other].map(|pki| open(pki.path(), "2030-01-01T00:00:00Z"));
         assert_ne!(replaced, first);
-        assert_eq!(cluster_id(folder.path(), &replaced).unwrap(), cluster);
-        assert_ne!(cluster_id(folder.path(), &foreign).unwrap(), cluster);
-        record_key(folder.path(), &(first + &foreign)).unwrap();
-        assert_eq!(cluster_id(folder.path(), &foreign).unwrap(), cluster, "it has taken the place of the first");
+        assert_eq!(cluster_id(dir.path(), &replaced).unwrap(), cluster);
+        assert_ne!(cluster_id(dir.path(), &foreign).unwrap(), cluster);
+        record_key(dir.path(), &(first + &foreign)).unwrap();
+        assert_eq!(cluster_id(dir.path(), &foreign).unwrap(), cluster, "it has taken the place of the first");
     }
 
     #[test]
-    fn a_folder_is_refused_to_other_nodes_and_runtimes() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path();
+    fn a_directory_is_refused_to_other_nodes_and_runtimes() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path();
         assert_eq!(check(path, "one", "node-1").unwrap(), None);
         assert_eq!(resolve_runtime(path, None, RuntimeChoice::Auto).unwrap(), RuntimeChoice::Auto);
         claim(path, "one", "node-1", RuntimeChoice::Embedded).unwrap();

@@ -1,7 +1,7 @@
-//! The requests of a stream that have no answer yet. Answers come in the order of the requests.
+//! The requests of a stream that have no response yet. Answers come in the order of the requests.
 //!
 //! A member whose disk hangs still answers pings, so its connection stays open, but it answers no entries. Until they are
-//! answered, openraft keeps them in the log, and the leader's disk fills up. So a stream ends when an answer is overdue.
+//! answered, openraft keeps them in the log, and the leader's disk fills up. So a stream ends when a response is overdue.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -21,7 +21,7 @@ impl Unanswered {
         self.sent.lock().push_back(Instant::now());
     }
 
-    pub fn record_answer(&self) {
+    pub fn record_response(&self) {
         self.sent.lock().pop_front();
     }
 
@@ -37,23 +37,23 @@ impl Unanswered {
         }
     }
 
-    /// The answers, until one is overdue.
+    /// The responses, until one is overdue.
     pub fn limit<T: Send>(
         self,
-        answers: impl Stream<Item = Result<T, Status>> + Send + Unpin,
+        responses: impl Stream<Item = Result<T, Status>> + Send + Unpin,
         limit: Duration,
     ) -> impl Stream<Item = Result<T, Status>> + Send {
         let waiting = self.clone();
         let overdue = Box::pin(async move { waiting.overdue(limit).await });
-        futures::stream::unfold(Some((answers, overdue)), move |state| {
+        futures::stream::unfold(Some((responses, overdue)), move |state| {
             let this = self.clone();
             async move {
-                let (mut answers, mut overdue) = state?;
+                let (mut responses, mut overdue) = state?;
                 tokio::select! {
                     biased;
-                    answer = answers.next() => {
-                        this.record_answer();
-                        Some((answer?, Some((answers, overdue))))
+                    response = responses.next() => {
+                        this.record_response();
+                        Some((response?, Some((responses, overdue))))
                     }
                     () = &mut overdue => {
                         let message = format!("the member has not responded for {limit:?}; its disk may be stalled");
@@ -74,22 +74,25 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(10);
 
     #[tokio::test(start_paused = true)]
-    async fn a_stream_ends_when_an_answer_is_overdue() {
+    async fn a_stream_ends_when_an_response_is_overdue() {
         let unanswered = Unanswered::default();
-        let after = |seconds, answer: u32| async move {
+        let after = |seconds, response: u32| async move {
             tokio::time::sleep(Duration::from_secs(seconds)).await;
-            Ok(answer)
+            Ok(response)
         };
         (0..3).for_each(|_| unanswered.record_sent());
-        let answers = stream::iter([after(8, 1), after(1, 2), after(60, 3)]).then(|answer| answer).boxed();
+        let responses = stream::iter([after(8, 1), after(1, 2), after(60, 3)]).then(|response| response).boxed();
         let received: Vec<_> =
-            unanswered.limit(answers, LIMIT).map(|answer| answer.map_err(|status| status.code())).collect().await;
+            unanswered.limit(responses, LIMIT).map(|response| response.map_err(|status| status.code())).collect().await;
         assert_eq!(received, [Ok(1), Ok(2), Err(tonic::Code::Unavailable)]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_stream_without_requests_may_be_silent() {
-        let answers = stream::once(tokio::time::sleep(LIMIT * 10)).map(Ok).boxed();
-        assert_eq!(Unanswered::default().limit(answers, LIMIT).map(|answer| answer.is_ok()).collect::<Vec<_>>().await, [true]);
+        let responses = stream::once(tokio::time::sleep(LIMIT * 10)).map(Ok).boxed();
+        assert_eq!(
+            Unanswered::default().limit(responses, LIMIT).map(|response| response.is_ok()).collect::<Vec<_>>().await,
+            [true]
+        );
     }
 }

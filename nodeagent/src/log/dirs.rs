@@ -1,7 +1,8 @@
 //! Shows the logs where collectors look for them: in `/var/log/pods`, with a link to each in `/var/log/containers`.
 //!
-//! On a shared machine, `<data>/logs` takes the place of `/var/log`, also for hostPath volumes. Otherwise the files are in the real
-//! `/var/log`, and each entry of `<data>/logs/pods` is a link to there. So the agent always knows which folders are its own.
+//! On a shared machine, `<data>/logs` takes the place of `/var/log`, also for hostPath volumes. Otherwise the files are in the
+//! real `/var/log`, and each entry of `<data>/logs/pods` is a link to there. So the agent always knows which directories are its
+//! own.
 
 use std::{
     fs, io,
@@ -21,18 +22,18 @@ const VAR_LOG: &str = "/var/log";
 /// The longest name of a file, without `.log`.
 const MAX_LINK_STEM_BYTES: usize = 251;
 
-pub struct LogFolders {
+pub struct LogDirs {
     own: PathBuf,
     /// What pods see as the node's `/var/log`.
     public: PathBuf,
 }
 
 /// None of the three parts has an underscore.
-pub fn folder_name(pod: &PodIdentity) -> String {
+pub fn dir_name(pod: &PodIdentity) -> String {
     format!("{}_{}_{}", pod.namespace, pod.name, pod.uid)
 }
 
-impl LogFolders {
+impl LogDirs {
     pub fn new(data_dir: &Path, machine: Machine) -> Self {
         let own = data_dir.join("logs");
         Self { public: if machine == Machine::Own { VAR_LOG.into() } else { own.clone() }, own }
@@ -48,7 +49,7 @@ impl LogFolders {
         path.strip_prefix(VAR_LOG).map_or_else(|_| path.to_owned(), |rest| self.public.join(rest))
     }
 
-    /// Creates the folders, and shows the logs of containers that an earlier agent has started.
+    /// Creates the directories, and shows the logs of containers that an earlier agent has started.
     pub fn restore(&self, containers: &[ContainerStatus]) {
         warn_on_failure(["pods", "containers"].iter().try_for_each(|name| fs::create_dir_all(self.public.join(name))));
         for container in containers {
@@ -57,15 +58,15 @@ impl LogFolders {
         }
     }
 
-    /// Must come before the pod's first container. If it fails, the logs stay in the data folder.
+    /// Must come before the pod's first container. If it fails, the logs stay in the data directory.
     pub fn add_pod(&self, pod: &PodIdentity) {
-        let [own, public] = [&self.own, &self.public].map(|root| root.join("pods").join(folder_name(pod)));
+        let [own, public] = [&self.own, &self.public].map(|root| root.join("pods").join(dir_name(pod)));
         let link = || {
             fs::create_dir_all(&public)?;
             if own == public || own.is_symlink() {
                 return Ok(());
             }
-            // The pod's logs are still in its own folder. Its containers keep writing to their open files.
+            // The pod's logs are still in its own directory. Its containers keep writing to their open files.
             if own.exists() {
                 fs::rename(&own, &public)?;
             }
@@ -76,7 +77,7 @@ impl LogFolders {
     }
 
     pub fn add_container(&self, pod: &PodIdentity, name: &str, attempt: u32, id: &str) {
-        let target = format!("{VAR_LOG}/pods/{}/{name}/{attempt}.log", folder_name(pod));
+        let target = format!("{VAR_LOG}/pods/{}/{name}/{attempt}.log", dir_name(pod));
         let link = self.link(pod, name, id);
         if fs::read_link(&link).ok().as_deref() != Some(Path::new(&target)) {
             warn_on_failure(remove_tree(&link).and_then(|()| symlink(target, &link)));
@@ -94,19 +95,19 @@ impl LogFolders {
         rotation::remove_all(&container.log_path)
     }
 
-    /// Removes the logs in the folder with this name, and the links to them.
+    /// Removes the logs in the directory with this name, and the links to them.
     ///
     /// # Errors
-    /// If the disk fails. The entry in the data folder goes last, so the housekeeping will try again.
-    pub fn remove_pod(&self, folder: &str) -> io::Result<()> {
-        let targets = Path::new(VAR_LOG).join("pods").join(folder);
+    /// If the disk fails. The entry in the data directory goes last, so the housekeeping will try again.
+    pub fn remove_pod(&self, dir: &str) -> io::Result<()> {
+        let targets = Path::new(VAR_LOG).join("pods").join(dir);
         for link in fs::read_dir(self.public.join("containers")).into_iter().flatten().flatten() {
             if fs::read_link(link.path()).is_ok_and(|target| target.starts_with(&targets)) {
                 remove_tree(&link.path())?;
             }
         }
-        let folders = [&self.public, &self.own].map(|root| root.join("pods").join(folder));
-        folders.iter().filter(|folder| folder.symlink_metadata().is_ok()).try_for_each(|folder| remove_tree(folder))
+        let dirs = [&self.public, &self.own].map(|root| root.join("pods").join(dir));
+        dirs.iter().filter(|dir| dir.symlink_metadata().is_ok()).try_for_each(|dir| remove_tree(dir))
     }
 
     /// Removes the logs of all pods of this node.
@@ -148,15 +149,15 @@ mod tests {
             (Machine::Shared, "/var//log/pods", "/data/logs/pods"),
             (Machine::Shared, "/var/logs", "/var/logs"),
         ] {
-            assert_eq!(LogFolders::new(Path::new("/data"), machine).host_path(Path::new(path)), Path::new(expected));
+            assert_eq!(LogDirs::new(Path::new("/data"), machine).host_path(Path::new(path)), Path::new(expected));
         }
     }
 
     #[test]
     fn logs_move_to_var_log_and_only_the_pods_own_are_removed() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = |name: &str| folder.path().join(name);
-        let logs = LogFolders { own: path("own"), public: path("public") };
+        let dir = tempfile::tempdir().unwrap();
+        let path = |name: &str| dir.path().join(name);
+        let logs = LogDirs { own: path("own"), public: path("public") };
         let pod = |name: &str| PodIdentity { namespace: "shop".to_owned(), name: name.to_owned(), uid: "u".to_owned() };
         fs::create_dir_all(path("own/pods/shop_web_u/c")).unwrap();
         fs::write(path("own/pods/shop_web_u/c/0.log"), "old").unwrap();

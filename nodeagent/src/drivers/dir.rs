@@ -1,5 +1,5 @@
-//! The agent's data folder has the layout of `/var/lib/kubelet`, and takes its place for pods. So the manifests of drivers work
-//! unchanged, also where several nodes share a machine.
+//! The agent's data directory has the layout of `/var/lib/kubelet`, and takes its place for pods. So the manifests of drivers
+//! work unchanged, also where several nodes share a machine.
 
 use std::path::{Path, PathBuf};
 
@@ -27,7 +27,7 @@ pub fn path_in_pods(data_dir: &Path, path: &Path) -> PathBuf {
     path.strip_prefix(data_dir).map_or_else(|_| path.to_owned(), |rest| Path::new(KUBELET).join(rest))
 }
 
-/// Where a driver sees the data folder: in a pod at the kubelet's place, in a process of the machine where it really is.
+/// Where a driver sees the data directory: in a pod at the kubelet's place, in a process of the machine where it really is.
 #[derive(Clone, Debug)]
 pub struct DriverView {
     data_dir: PathBuf,
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_folder_of_the_kubelet_is_replaced() {
+    fn only_the_directory_of_the_kubelet_is_replaced() {
         for (data_dir, named, expected) in [
             ("/data", "/var/lib/kubelet", "/data"),
             ("/data", "/var/lib/kubelet/", "/data"),

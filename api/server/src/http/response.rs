@@ -1,4 +1,4 @@
-//! The answer of a verb, before it is encoded for the client.
+//! The response of a verb, before it is encoded for the client.
 
 use std::sync::Arc;
 
@@ -10,11 +10,11 @@ use trireme_storage::model::Revision;
 use super::body::ResponseBody;
 use crate::objects::cache::CachedObject;
 
-pub enum Answer {
+pub enum ApiResponse {
     /// An object of a resource, as JSON with its resourceVersion. The client may get it as a Table, or only its metadata.
     Object { code: u16, resource: Arc<Resource>, json: Bytes },
     /// A list of a resource's objects.
-    List(ListAnswer),
+    List(ListResponse),
     /// An object that has only one form, such as a Scale, a Status or a discovery document.
     Value { code: u16, value: Value },
     /// A stream, such as a watch or a log.
@@ -24,7 +24,7 @@ pub enum Answer {
 }
 
 /// A page of objects.
-pub struct ListAnswer {
+pub struct ListResponse {
     pub resource: Arc<Resource>,
     pub objects: Vec<Arc<CachedObject>>,
     pub revision: Revision,
@@ -34,14 +34,14 @@ pub struct ListAnswer {
     pub remaining: Option<u64>,
 }
 
-impl Answer {
+impl ApiResponse {
     pub fn object(code: u16, resource: &Arc<Resource>, json: Bytes) -> Self {
         Self::Object { code, resource: resource.clone(), json }
     }
 }
 
 /// A `v1.Status` with the status `Success`.
-pub fn success(code: u16, details: Option<Value>) -> Answer {
+pub fn success(code: u16, details: Option<Value>) -> ApiResponse {
     let mut value = serde_json::json!({ "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success" });
     if code == 201 {
         value["code"] = serde_json::json!(201);
@@ -49,5 +49,5 @@ pub fn success(code: u16, details: Option<Value>) -> Answer {
     if let Some(details) = details {
         value["details"] = details;
     }
-    Answer::Value { code, value }
+    ApiResponse::Value { code, value }
 }

@@ -1,5 +1,5 @@
-//! Who may write which part of a ResourceClaim's status. A driver reports on its devices, and must not be able to allocate them or
-//! to speak for another driver. The rights are for the subresources `binding` and `driver`, which exist only in roles.
+//! Who may write which part of a ResourceClaim's status. A driver reports on its devices, and must not be able to allocate them
+//! or to speak for another driver. The permissions are for the subresources `binding` and `driver`, which exist only in roles.
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -27,12 +27,12 @@ use crate::{
     objects::target::TransactionExtras,
 };
 
-pub struct DeviceStatusRights {
+pub struct DeviceStatusPermissions {
     pub access: Arc<Access>,
 }
 
 #[async_trait]
-impl Plugin for DeviceStatusRights {
+impl Plugin for DeviceStatusPermissions {
     fn handles(&self, resource: &Resource) -> bool {
         resource.is(BuiltIn::ResourceClaims)
     }
@@ -61,7 +61,7 @@ impl Plugin for DeviceStatusRights {
     }
 }
 
-impl DeviceStatusRights {
+impl DeviceStatusPermissions {
     /// Devices belong to no namespace, so the right must be for the whole cluster.
     async fn check_binding(&self, write: &WriteRequest<'_>) -> Result<Option<FieldError>, Status> {
         let verb = verb_of(write);

@@ -1,7 +1,7 @@
-//! What the data folder records about this member and the others.
+//! What the data directory records about this member and the others.
 //!
-//! Raft is only safe among members that remember their votes and their log. A member whose folder was lost looks like a new one,
-//! so every data folder has a random id.
+//! Raft is only safe among members that remember their votes and their log. A member whose directory was lost looks like a new
+//! one, so every data directory has a random id.
 
 use std::{
     collections::BTreeMap,
@@ -22,7 +22,7 @@ use trireme_storage::{
 
 use crate::{
     error::ConsensusError,
-    member::{FolderIds, Member},
+    member::{DirIds, Member},
     status::MemberStatus,
 };
 
@@ -36,9 +36,9 @@ fn known_key(id: MemberId) -> String {
     format!("folder-of/{:016x}", id.0)
 }
 
-/// Whether the data folder has a log or a state of its group.
+/// Whether the data directory has a log or a state of its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FolderContent {
+pub enum DirContent {
     /// It has neither a log nor a vote.
     Empty,
     /// It was restored from a snapshot. Its member must meet the others like a new one.
@@ -47,19 +47,19 @@ pub enum FolderContent {
     Used,
 }
 
-/// The record of one data folder.
-pub struct FolderRecord {
+/// The record of one data directory.
+pub struct DirRecord {
     log: RaftLog,
     /// The initial list with which this member was started, as text. Another list would have another quorum.
     pub initial_members: String,
-    ids: Mutex<FolderIds>,
+    ids: Mutex<DirIds>,
     admitted: AtomicBool,
-    /// Notified at each request of a member that knows this one by another folder.
-    pub other_folder_expected: Arc<Notify>,
+    /// Notified at each request of a member that knows this one by another directory.
+    pub other_dir_expected: Arc<Notify>,
 }
 
-impl FolderRecord {
-    /// Reads the record. A folder without an id gets `new_id`. Blocks.
+impl DirRecord {
+    /// Reads the record. A directory without an id gets `new_id`. Blocks.
     ///
     /// # Errors
     /// [`ConsensusError::Removed`] when the member was removed, [`ConsensusError::RolledBack`] when it has lost entries.
@@ -67,7 +67,7 @@ impl FolderRecord {
         log: RaftLog,
         member_id: MemberId,
         new_id: u64,
-        content: FolderContent,
+        content: DirContent,
         members: &BTreeMap<MemberId, Member>,
     ) -> Result<Self, ConsensusError> {
         if log.meta(REMOVED_KEY).map_err(io)?.is_some() {
@@ -87,11 +87,11 @@ impl FolderRecord {
         };
         let mut known = BTreeMap::new();
         for id in members.keys() {
-            if let Some(folder) = read_id(&log, &known_key(*id))? {
-                known.insert(*id, folder);
+            if let Some(dir) = read_id(&log, &known_key(*id))? {
+                known.insert(*id, dir);
             }
         }
-        let admitted = content == FolderContent::Used || log.meta(ADMITTED_KEY).map_err(io)?.is_some();
+        let admitted = content == DirContent::Used || log.meta(ADMITTED_KEY).map_err(io)?.is_some();
         // The configured list may change once the group is formed.
         let initial_members = if admitted {
             let stored = log.meta(INITIAL_MEMBERS_KEY).map_err(io)?.unwrap_or_default();
@@ -102,9 +102,9 @@ impl FolderRecord {
         Ok(Self {
             log,
             initial_members,
-            ids: Mutex::new(FolderIds { own, known }),
+            ids: Mutex::new(DirIds { own, known }),
             admitted: AtomicBool::new(admitted),
-            other_folder_expected: Arc::default(),
+            other_dir_expected: Arc::default(),
         })
     }
 
@@ -113,19 +113,19 @@ impl FolderRecord {
         self.admitted.load(Ordering::Acquire)
     }
 
-    pub fn ids(&self) -> FolderIds {
+    pub fn ids(&self) -> DirIds {
         self.ids.lock().clone()
     }
 
-    /// Compares what the member `id` reports about itself and this folder with the record, and records its folder. Blocks.
+    /// Compares what the member `id` reports about itself and this directory with the record, and records its directory. Blocks.
     ///
     /// # Errors
-    /// [`ConsensusError::LostData`] when it knows this member by another folder, or has another folder itself;
+    /// [`ConsensusError::LostData`] when it knows this member by another directory, or has another directory itself;
     /// [`ConsensusError::OtherInitialMembers`] when it was started with another list.
-    pub fn record_peer_folder(&self, own_id: MemberId, id: MemberId, status: &MemberStatus) -> Result<(), ConsensusError> {
+    pub fn record_peer_dir(&self, own_id: MemberId, id: MemberId, status: &MemberStatus) -> Result<(), ConsensusError> {
         let mut ids = self.ids.lock();
-        let in_group = status.members.iter().find(|one| one.member_id == own_id).and_then(|one| one.member.folder);
-        if status.folders.known.get(&own_id).copied().or(in_group).is_some_and(|known| known != ids.own) {
+        let in_group = status.members.iter().find(|one| one.member_id == own_id).and_then(|one| one.member.dir);
+        if status.dirs.known.get(&own_id).copied().or(in_group).is_some_and(|known| known != ids.own) {
             return Err(ConsensusError::LostData(own_id));
         }
         let theirs = &status.initial_members;
@@ -135,13 +135,13 @@ impl FolderRecord {
             return Err(ConsensusError::OtherInitialMembers { name, own, theirs: theirs.clone() });
         }
         match ids.known.get(&id) {
-            Some(known) if *known == status.folders.own => Ok(()),
+            Some(known) if *known == status.dirs.own => Ok(()),
             Some(_) => Err(ConsensusError::LostData(id)),
             None => {
                 fail_point!("bootstrap/known-id/before");
-                save(&self.log, &known_key(id), &status.folders.own.to_be_bytes())?;
+                save(&self.log, &known_key(id), &status.dirs.own.to_be_bytes())?;
                 fail_point!("bootstrap/known-id/after");
-                ids.known.insert(id, status.folders.own);
+                ids.known.insert(id, status.dirs.own);
                 Ok(())
             }
         }
@@ -157,12 +157,12 @@ impl FolderRecord {
         Ok(())
     }
 
-    /// Records that the group has removed this member. The folder cannot be used again. Blocks.
+    /// Records that the group has removed this member. The directory cannot be used again. Blocks.
     pub fn record_removed(&self) -> Result<(), ConsensusError> {
         save(&self.log, REMOVED_KEY, &[])
     }
 
-    /// Records that this member has lost entries. The folder cannot be used again. Blocks.
+    /// Records that this member has lost entries. The directory cannot be used again. Blocks.
     pub fn record_rolled_back(&self) -> Result<(), ConsensusError> {
         save(&self.log, ROLLED_BACK_KEY, &[])
     }

@@ -1,4 +1,4 @@
-//! The files in the folder of the log.
+//! The files in the directory of the log.
 //!
 //! ```text
 //! FORMAT      the number of the format; checked before anything is changed
@@ -38,7 +38,7 @@ pub(super) fn damage(path: &Path, what: &str) -> EngineError {
     EngineError::Corruption(format!("{} {what}; replace this master, or restore a snapshot", path.display()))
 }
 
-/// Keeps other processes out of the folder until it is dropped.
+/// Keeps other processes out of the directory until it is dropped.
 pub(super) struct Lock(File);
 
 impl Lock {
@@ -48,7 +48,7 @@ impl Lock {
         Self::take(root, file.map_err(io_error("cannot open", &path))?, File::try_lock)
     }
 
-    /// Changes nothing. `None` if the folder has no file to lock.
+    /// Changes nothing. `None` if the directory has no file to lock.
     pub fn for_reading(root: &Path) -> Result<Option<Self>, EngineError> {
         let path = root.join(LOCK_FILE);
         match File::open(&path) {
@@ -111,7 +111,7 @@ impl Manifest {
     pub fn write(&self, root: &Path) -> Result<(), EngineError> {
         let bytes = codec::encode(self).map_err(|error| EngineError::Corruption(format!("the manifest of the log: {error}")))?;
         files::swap_file(root, MANIFEST_FILE, &bytes)?;
-        files::sync_folder(root).map_err(|error| match error {
+        files::sync_dir(root).map_err(|error| match error {
             EngineError::NoSpace => {
                 EngineError::Io { context: format!("cannot sync {}", root.display()), message: error.to_string() }
             }
@@ -152,7 +152,7 @@ pub(super) fn create_segment(root: &Path, number: u64, size_bytes: usize) -> Res
         }
         Ok(file)
     };
-    let created = fill().map_err(io_error("cannot create", &path)).and_then(|file| files::sync_folder(root).map(|()| file));
+    let created = fill().map_err(io_error("cannot create", &path)).and_then(|file| files::sync_dir(root).map(|()| file));
     created.inspect_err(|_| drop(fs::remove_file(&path)))
 }
 

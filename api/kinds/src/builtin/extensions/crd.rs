@@ -23,44 +23,44 @@ pub fn kind() -> Kind {
         .generation(&["spec"])
         .defaults(set_defaults)
         .defaults_of("apiextensions.k8s.io.v1.ServiceReference", |service| service.set_default("port", 443))
-        .prepare_create(|definition, _| add_stored_version(definition))
-        .prepare_update(|definition, _, context| {
+        .prepare_create(|crd, _| add_stored_version(crd))
+        .prepare_update(|crd, _, context| {
             if context.part == Part::Main {
-                add_stored_version(definition);
+                add_stored_version(crd);
             }
         })
         .validate(validate)
-        .validate_part(Part::Status, |definition, _, _| validate_names(&definition.at("status.acceptedNames")))
+        .validate_part(Part::Status, |crd, _, _| validate_names(&crd.at("status.acceptedNames")))
         .begin_deletion(status::begin_deletion)
 }
 
-fn set_defaults(definition: &mut Value) {
-    let kind = definition.at("spec.names.kind").text().to_owned();
+fn set_defaults(crd: &mut Value) {
+    let kind = crd.at("spec.names.kind").text().to_owned();
     if !kind.is_empty() {
-        definition.set_default("spec.names.singular", kind.to_lowercase());
-        definition.set_default("spec.names.listKind", kind + "List");
+        crd.set_default("spec.names.singular", kind.to_lowercase());
+        crd.set_default("spec.names.listKind", kind + "List");
     }
-    definition.set_default("spec.conversion", json!({ "strategy": "None" }));
-    if definition.at("spec.conversion.webhook").entries().all(|(_, value)| value.is_null()) {
-        definition.remove_at("spec.conversion.webhook");
+    crd.set_default("spec.conversion", json!({ "strategy": "None" }));
+    if crd.at("spec.conversion.webhook").entries().all(|(_, value)| value.is_null()) {
+        crd.remove_at("spec.conversion.webhook");
     }
-    if !definition.has("status.storedVersions") {
-        add_stored_version(definition);
+    if !crd.has("status.storedVersions") {
+        add_stored_version(crd);
     }
 }
 
-fn add_stored_version(definition: &mut Value) {
-    if let Some(version) = definition.at("spec.versions").items().iter().find(|version| version["storage"].flag())
-        && !definition.at("status.storedVersions").items().contains(&version["name"])
+fn add_stored_version(crd: &mut Value) {
+    if let Some(version) = crd.at("spec.versions").items().iter().find(|version| version["storage"].flag())
+        && !crd.at("status.storedVersions").items().contains(&version["name"])
     {
-        definition.push("status.storedVersions", version["name"].clone());
+        crd.push("status.storedVersions", version["name"].clone());
     }
 }
 
-fn validate(definition: &Field, old: Option<&Value>, _: &Context) {
-    let spec = definition.at("spec");
+fn validate(crd: &Field, old: Option<&Value>, _: &Context) {
+    let spec = crd.at("spec");
     let expected = format!("{}.{}", spec["names"]["plural"].text(), spec["group"].text());
-    let given = ["metadata.generateName", "metadata.name"].into_iter().filter_map(|path| definition.given(path));
+    let given = ["metadata.generateName", "metadata.name"].into_iter().filter_map(|path| crd.given(path));
     for name in given.filter(|name| old.is_none() && name.text() != expected) {
         name.invalid("must be spec.names.plural+\".\"+spec.group");
     }
@@ -70,7 +70,7 @@ fn validate(definition: &Field, old: Option<&Value>, _: &Context) {
         spec.at(path).require();
     }
     validate_names(&spec.at("names"));
-    versions::validate(definition, old.unwrap_or(&Value::Null));
+    versions::validate(crd, old.unwrap_or(&Value::Null));
     conversion::validate(&spec, old);
     if let Some(old) = old {
         if is_established(old) {
@@ -78,8 +78,8 @@ fn validate(definition: &Field, old: Option<&Value>, _: &Context) {
         }
         spec.immutable(&old["spec"], &["group", "names.plural"]);
     }
-    validate_stored_versions(&definition.at("status.storedVersions"), spec["versions"].items());
-    approval::validate(definition);
+    validate_stored_versions(&crd.at("status.storedVersions"), spec["versions"].items());
+    approval::validate(crd);
     if let Some(preserves) = spec.given("preserveUnknownFields") {
         preserves
             .invalid("cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead");

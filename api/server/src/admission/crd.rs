@@ -1,4 +1,4 @@
-//! A custom object is written under the definition that the request was decoded with, and a new one needs a definition that is not
+//! A custom object is written under the CRD that the request was decoded with, and a new one needs a CRD that is not
 //! being deleted. The transaction checks that again, so an old schema prunes nothing, and no object appears after the cleanup.
 
 use async_trait::async_trait;
@@ -6,12 +6,12 @@ use trireme_kinds::{registry::Resource, status::Status};
 use trireme_storage::model::Compare;
 
 use super::plugin::{Draft, Plugin, WriteRequest};
-use crate::objects::{cache::DEFINITIONS, keys};
+use crate::objects::{cache::CRDS, keys};
 
-pub struct DefinitionLifecycle;
+pub struct CrdLifecycle;
 
 #[async_trait]
-impl Plugin for DefinitionLifecycle {
+impl Plugin for CrdLifecycle {
     fn handles(&self, resource: &Resource) -> bool {
         resource.is_custom()
     }
@@ -20,15 +20,15 @@ impl Plugin for DefinitionLifecycle {
         let resource = &write.target.resource;
         let catalogue = write.objects.caches().catalogue();
         let name = resource.qualified_plural();
-        let definition = catalogue.definition(&name).ok_or_else(Status::unknown_path)?;
-        if !resource.has_definition_of(&definition.versions.stored) {
+        let crd = catalogue.crd(&name).ok_or_else(Status::unknown_path)?;
+        if !resource.has_crd_of(&crd.versions.stored) {
             return Err(Status::too_many_requests(format!("the CRD of {name} changed during the request; try again"), 1));
         }
-        if definition.is_terminating && draft.old.is_none() {
+        if crd.is_terminating && draft.old.is_none() {
             let why = "create not allowed while custom resource definition is terminating";
             return Err(Status::forbidden(resource, &write.target.name, why));
         }
-        draft.extras.compares.push(Compare::mod_revision(format!("{}{DEFINITIONS}/{name}", keys::ROOT), definition.revision));
+        draft.extras.compares.push(Compare::mod_revision(format!("{}{CRDS}/{name}", keys::ROOT), crd.revision));
         Ok(())
     }
 }

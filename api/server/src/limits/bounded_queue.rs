@@ -10,12 +10,12 @@ use tokio::{
 const WAITING_LIMIT: usize = 256;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub struct Lane {
+pub struct BoundedQueue {
     waiting: Semaphore,
     running: Arc<Semaphore>,
 }
 
-impl Lane {
+impl BoundedQueue {
     pub fn new(running_limit: usize) -> Self {
         Self { waiting: Semaphore::new(WAITING_LIMIT), running: Arc::new(Semaphore::new(running_limit)) }
     }
@@ -36,12 +36,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_a_limited_number_wait_and_not_for_ever() {
-        let lane = Lane::new(1);
+        let queue = BoundedQueue::new(1);
         let start = Instant::now();
-        let running = lane.enter().await;
-        let waited = join_all((0..1000).map(|_| async { lane.enter().await.is_none() && start.elapsed() >= WAIT_TIMEOUT })).await;
+        let running = queue.enter().await;
+        let waited =
+            join_all((0..1000).map(|_| async { queue.enter().await.is_none() && start.elapsed() >= WAIT_TIMEOUT })).await;
         assert_eq!(waited.into_iter().filter(|waited| *waited).count(), WAITING_LIMIT);
         drop(running);
-        assert!(lane.enter().await.is_some());
+        assert!(queue.enter().await.is_some());
     }
 }

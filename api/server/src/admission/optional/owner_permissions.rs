@@ -1,5 +1,5 @@
-//! OwnerReferencesPermissionEnforcement: an owner lets the garbage collector delete an object, and an object can keep its owner from
-//! being deleted. So both need the right to do the same directly.
+//! OwnerReferencesPermissionEnforcement: an owner lets the garbage collector delete an object, and an object can keep its owner
+//! from being deleted. So both need the right to do the same directly.
 
 use std::sync::Arc;
 
@@ -20,12 +20,12 @@ use crate::{
 
 const OWNERS: &str = "metadata.ownerReferences";
 
-pub struct OwnerRights {
+pub struct OwnerPermissions {
     pub access: Arc<Access>,
 }
 
 #[async_trait]
-impl Plugin for OwnerRights {
+impl Plugin for OwnerPermissions {
     fn handles(&self, _resource: &Resource) -> bool {
         true
     }
@@ -58,7 +58,7 @@ fn about<'a>(resource: &'a Resource, namespace: &'a str, name: &'a str) -> Attri
     Attributes { group, version, resource: plural, namespace, name, ..Attributes::default() }
 }
 
-impl OwnerRights {
+impl OwnerPermissions {
     async fn may(&self, write: &WriteRequest<'_>, attributes: &Attributes<'_>) -> bool {
         self.access.authorize(&write.context.user, attributes).await.is_allowed()
     }

@@ -11,49 +11,49 @@ use rcgen::{
 
 use super::{
     certificate::Certificate,
-    files::{Credentials, KeyFolder, write_private},
+    files::{Credentials, KeyDir, write_private},
     lifetime::Lifetime,
     request::VerifiedRequest,
     signing::CertificateSigner,
     subject::Subject,
 };
 
-const AUTHORITY_NAME: &str = "trireme-ca";
-/// The lifetime of the authority's own certificate.
-const AUTHORITY_LIFETIME: Lifetime = Lifetime::days(3650);
+const CA_NAME: &str = "trireme-ca";
+/// The lifetime of the CA's own certificate.
+const CA_LIFETIME: Lifetime = Lifetime::days(3650);
 /// As in Kubernetes, a requested certificate is valid from this long before it is signed.
 const BACKDATE: SignedDuration = SignedDuration::from_mins(5);
 
 /// The cluster's certificate authority.
-pub struct Authority {
+pub struct CertificateAuthority {
     certificate: String,
     signer: CertificateSigner,
 }
 
-impl Authority {
-    /// Loads the authority in `folder` (`ca.crt`, `ca.key`), or creates the missing files. If an earlier call was interrupted,
+impl CertificateAuthority {
+    /// Loads the CA in `dir` (`ca.crt`, `ca.key`), or creates the missing files. If an earlier call was interrupted,
     /// the key may exist without a certificate. A certificate that is not valid yet is replaced by one for the same key, which
     /// verifies all that the old one did.
-    pub fn open(folder: &Path, now: Timestamp) -> Result<Self> {
-        let files = KeyFolder::new(folder);
+    pub fn open(dir: &Path, now: Timestamp) -> Result<Self> {
+        let files = KeyDir::new(dir);
         if !files.certificate("ca").exists() {
-            let key = if files.key("ca").exists() { Self::load_key(folder)? } else { KeyPair::generate()? };
-            let certificate = Self::certify(AUTHORITY_NAME, &key, now, now)?;
+            let key = if files.key("ca").exists() { Self::load_key(dir)? } else { KeyPair::generate()? };
+            let certificate = Self::certify(CA_NAME, &key, now, now)?;
             files.write("ca", &Credentials { certificate, key: key.serialize_pem() })?;
         }
         let path = files.certificate("ca");
-        let current = Certificate::parse(Self::load(folder)?.certificate())?;
+        let current = Certificate::parse(Self::load(dir)?.certificate())?;
         if let Some(why) = current.not_valid_yet(now) {
-            ensure!(current.subject_text == format!("CN={AUTHORITY_NAME}"), "cannot use {}: {why}", path.display());
-            write_private(&path, Self::certify(AUTHORITY_NAME, &Self::load_key(folder)?, now, current.not_before)?.as_bytes())?;
+            ensure!(current.subject_text == format!("CN={CA_NAME}"), "cannot use {}: {why}", path.display());
+            write_private(&path, Self::certify(CA_NAME, &Self::load_key(dir)?, now, current.not_before)?.as_bytes())?;
         }
-        Self::load(folder)
+        Self::load(dir)
     }
 
-    /// Loads the authority in `folder`.
-    pub fn load(folder: &Path) -> Result<Self> {
-        let credentials = KeyFolder::new(folder).read("ca")?;
-        Self::new(&credentials).with_context(|| format!("cannot sign with {}", folder.join("ca.crt").display()))
+    /// Loads the CA in `dir`.
+    pub fn load(dir: &Path) -> Result<Self> {
+        let credentials = KeyDir::new(dir).read("ca")?;
+        Self::new(&credentials).with_context(|| format!("cannot sign with {}", dir.join("ca.crt").display()))
     }
 
     /// The key must belong to the first certificate.
@@ -61,13 +61,13 @@ impl Authority {
         Ok(Self { certificate: credentials.certificate.clone(), signer: CertificateSigner::new(credentials)? })
     }
 
-    fn load_key(folder: &Path) -> Result<KeyPair> {
-        let path = KeyFolder::new(folder).key("ca");
+    fn load_key(dir: &Path) -> Result<KeyPair> {
+        let path = KeyDir::new(dir).key("ca");
         let text = trireme_text::read_file(&path).with_context(|| format!("cannot read {}", path.display()))?;
         KeyPair::from_pem(&text).with_context(|| format!("{} contains no usable key", path.display()))
     }
 
-    /// Creates the authority's self-signed certificate, PEM. Its lifetime counts from `latest_now`, in case `now` is the wrong one.
+    /// Creates the CA's self-signed certificate, PEM. Its lifetime counts from `latest_now`, in case `now` is the wrong one.
     pub(super) fn certify(common_name: &str, key: &KeyPair, now: Timestamp, latest_now: Timestamp) -> Result<String> {
         let mut params = CertificateParams::default();
         let mut name = DistinguishedName::new();
@@ -75,18 +75,18 @@ impl Authority {
         params.distinguished_name = name;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
-        set_validity(&mut params, now, AUTHORITY_LIFETIME, None)?;
+        set_validity(&mut params, now, CA_LIFETIME, None)?;
         params.not_after += time::Duration::seconds(latest_now.as_second() - now.as_second());
         Ok(params.self_signed(key)?.pem())
     }
 
-    /// The content of `ca.crt`: the authority's certificate, and then those of other trusted authorities.
+    /// The content of `ca.crt`: the CA's certificate, and then those of other trusted CAs.
     pub fn certificate(&self) -> &str {
         &self.certificate
     }
 
     /// Creates a key and a certificate for `subject`, for servers and clients. The certificate expires no later than the
-    /// authority's.
+    /// CA's.
     pub fn issue(&self, subject: &Subject, lifetime: Lifetime, now: Timestamp) -> Result<Credentials> {
         let mut params = CertificateParams::new(subject.dns_names.clone())?;
         params.subject_alt_names.extend(subject.addresses.iter().copied().map(SanType::IpAddress));
@@ -147,11 +147,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_authority_is_created_once_and_issues_valid_certificates() {
-        let folder = tempfile::tempdir().unwrap();
+    fn an_ca_is_created_once_and_issues_valid_certificates() {
+        let dir = tempfile::tempdir().unwrap();
         let now: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
-        let authority = Authority::open(folder.path(), now).unwrap();
-        let again = Authority::open(folder.path(), now).unwrap();
+        let authority = CertificateAuthority::open(dir.path(), now).unwrap();
+        let again = CertificateAuthority::open(dir.path(), now).unwrap();
         assert_eq!(authority.certificate(), again.certificate());
 
         let subject = Subject::node("node-1", vec!["10.0.0.1".parse().unwrap()]);
@@ -181,9 +181,9 @@ mod tests {
             };
             openssl(key);
             openssl(&format!("req -x509 -key ca.key -subj {subject} -out ca.crt"));
-            let ca = Authority::load(directory.path()).unwrap();
+            let ca = CertificateAuthority::load(directory.path()).unwrap();
             let now = Certificate::parse(ca.certificate()).unwrap().not_before;
-            KeyFolder::new(directory.path())
+            KeyDir::new(directory.path())
                 .write("admin", &ca.issue(&Subject::admin(), Lifetime::default(), now).unwrap())
                 .unwrap();
             openssl("verify -CAfile ca.crt admin.crt");
@@ -193,30 +193,30 @@ mod tests {
     #[test]
     fn only_the_owner_can_read_a_key() {
         use std::os::unix::fs::PermissionsExt;
-        let folder = tempfile::tempdir().unwrap();
-        Authority::open(folder.path(), "2026-01-01T00:00:00Z".parse().unwrap()).unwrap();
-        let mode = std::fs::metadata(folder.path().join("ca.key")).unwrap().permissions().mode();
+        let dir = tempfile::tempdir().unwrap();
+        CertificateAuthority::open(dir.path(), "2026-01-01T00:00:00Z".parse().unwrap()).unwrap();
+        let mode = std::fs::metadata(dir.path().join("ca.key")).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
     }
 
     #[test]
-    fn a_missing_authority_certificate_is_created_for_the_existing_key() {
-        let folder = tempfile::tempdir().unwrap();
+    fn a_missing_ca_certificate_is_created_for_the_existing_key() {
+        let dir = tempfile::tempdir().unwrap();
         let now: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
-        Authority::open(folder.path(), now).unwrap();
-        let key = std::fs::read(folder.path().join("ca.key")).unwrap();
-        std::fs::remove_file(folder.path().join("ca.crt")).unwrap();
-        Authority::open(folder.path(), now).unwrap().issue(&Subject::admin(), Lifetime::default(), now).unwrap();
-        assert_eq!(std::fs::read(folder.path().join("ca.key")).unwrap(), key, "the key is kept");
+        CertificateAuthority::open(dir.path(), now).unwrap();
+        let key = std::fs::read(dir.path().join("ca.key")).unwrap();
+        std::fs::remove_file(dir.path().join("ca.crt")).unwrap();
+        CertificateAuthority::open(dir.path(), now).unwrap().issue(&Subject::admin(), Lifetime::default(), now).unwrap();
+        assert_eq!(std::fs::read(dir.path().join("ca.key")).unwrap(), key, "the key is kept");
     }
 
     #[test]
-    fn an_authority_without_a_key_is_an_error() {
-        let folder = tempfile::tempdir().unwrap();
+    fn an_ca_without_a_key_is_an_error() {
+        let dir = tempfile::tempdir().unwrap();
         let now = "2026-01-01T00:00:00Z".parse().unwrap();
-        Authority::open(folder.path(), now).unwrap();
-        std::fs::remove_file(folder.path().join("ca.key")).unwrap();
-        let Err(error) = Authority::open(folder.path(), now) else { panic!("an authority without a key was accepted") };
+        CertificateAuthority::open(dir.path(), now).unwrap();
+        std::fs::remove_file(dir.path().join("ca.key")).unwrap();
+        let Err(error) = CertificateAuthority::open(dir.path(), now) else { panic!("a CA without a key was accepted") };
         assert!(format!("{error:#}").contains("ca.key"), "{error:#}");
     }
 }

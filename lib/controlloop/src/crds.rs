@@ -21,34 +21,34 @@ fn parse(yaml: &'static str) -> Vec<CustomResourceDefinition> {
     trireme_text::yaml::from_str(yaml).unwrap_or_else(|error| unreachable!("a built-in CRD is invalid: {error}"))
 }
 
-/// For kinds that another program may have defined. Existing definitions stay as they are.
+/// For kinds that another program may have defined. Existing CRDs stay as they are.
 pub async fn create_missing(client: &Client, yaml: &'static str) -> Result<(), ControllerError> {
     let api: Api<CustomResourceDefinition> = Api::all(client.clone());
-    for definition in parse(yaml) {
-        let name = name(&definition.metadata);
+    for crd in parse(yaml) {
+        let name = name(&crd.metadata);
         if api.get_opt(name).await.doing(|| format!("reading the CRD {name}"))?.is_none() {
-            api.create(&PostParams::default(), &definition).await.doing(|| format!("creating the CRD {name}"))?;
+            api.create(&PostParams::default(), &crd).await.doing(|| format!("creating the CRD {name}"))?;
         }
     }
     Ok(())
 }
 
-/// Creates the definitions in the list `yaml`, or brings them up to date. Returns when that has succeeded.
+/// Creates the CRDs in the list `yaml`, or brings them up to date. Returns when that has succeeded.
 pub async fn install(client: &Client, yaml: &'static str) {
-    for definition in parse(yaml) {
-        while let Err(error) = write(client, &definition).await {
+    for crd in parse(yaml) {
+        while let Err(error) = write(client, &crd).await {
             tracing::warn!(%error, "failed to install a built-in CRD; retrying");
             sleep(RETRY_PAUSE).await;
         }
     }
 }
 
-async fn write(client: &Client, definition: &CustomResourceDefinition) -> Result<(), ControllerError> {
+async fn write(client: &Client, crd: &CustomResourceDefinition) -> Result<(), ControllerError> {
     let api: Api<CustomResourceDefinition> = Api::all(client.clone());
-    let name = name(&definition.metadata);
-    let written = match api.create(&PostParams::default(), definition).await {
+    let name = name(&crd.metadata);
+    let written = match api.create(&PostParams::default(), crd).await {
         Err(error) if is_already_exists(&error) => {
-            api.patch(name, &PatchParams::default(), &Patch::Merge(json!({ "spec": definition.spec }))).await
+            api.patch(name, &PatchParams::default(), &Patch::Merge(json!({ "spec": crd.spec }))).await
         }
         created => created,
     };
