@@ -118,10 +118,6 @@ impl PodAllocation {
             needs_replacement: !belongs_to_node && pod.metadata.deletion_timestamp.is_none(),
         })
     }
-
-    pub fn node(&self) -> &str {
-        &self.node
-    }
 }
 
 /// The report on the whole cluster. Its lists are ordered by name.
@@ -211,20 +207,23 @@ impl<'a> ClusterCapacity<'a> {
             namespaces: by_namespace.into_iter().map(|(name, allocation)| NamespaceEntry { name, allocation }).collect(),
         }
     }
+
+    pub fn by_namespace(&self) -> HashMap<String, Allocation> {
+        self.namespaces.iter().map(|entry| (entry.name.to_owned(), entry.allocation)).collect()
+    }
 }
 
 fn namespace_of(pod_path: &str) -> &str {
     pod_path.split_once('/').map_or("", |(namespace, _)| namespace)
 }
 
-pub fn namespace_allocation(namespace: &str, pods: &Summaries<PodAllocation>) -> Allocation {
-    let mut total = Allocation::default();
+/// The paths of the pods on each node.
+pub fn pods_by_node(pods: &Summaries<PodAllocation>) -> HashMap<String, Vec<String>> {
+    let mut by_node: HashMap<&str, Vec<String>> = HashMap::new();
     for (path, pod) in pods.iter() {
-        if namespace_of(path) == namespace {
-            total.add(pod.allocation);
-        }
+        by_node.entry(&pod.node).or_default().push(path.to_owned());
     }
-    total
+    by_node.into_iter().map(|(node, paths)| (node.to_owned(), paths)).collect()
 }
 
 /// All resources of one pod, including extended ones such as GPUs, as Kubernetes quantities.

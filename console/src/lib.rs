@@ -3,8 +3,8 @@
 //! server does that. Start at [`server`]. The page itself is in `web/`, and what is built from it in `bundle/`.
 //!
 //! - **Invariant**: a report only holds what its reader may read. The exception is the cluster's name and ID, which every user gets.
-//! - **Invariant**: all readers share a report that goes over all pods, or the summaries that it is made from. So no pod is decoded
-//!   more often because there are more readers, except for the pods of a node whose page is open.
+//! - **Invariant**: all readers share each pass over all pods. So no pod is decoded more often because there are more readers,
+//!   except for the pods of a node whose page is open.
 
 #![forbid(unsafe_code)]
 #![deny(clippy::print_stdout, clippy::print_stderr)]
@@ -12,6 +12,7 @@
 
 mod bundle;
 mod capacity;
+mod capacity_reports;
 pub mod command;
 mod forwarder;
 mod incident;

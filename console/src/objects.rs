@@ -58,6 +58,10 @@ impl<T> Summaries<T> {
         }
     }
 
+    pub fn update_from_cache(&mut self, objects: &[Arc<CachedObject>], summarize: fn(&[u8]) -> Option<T>) {
+        self.update(objects.iter().map(|object| (&object.path, object.revision, &object.json[..])), summarize);
+    }
+
     /// With their paths: `default/web` or `node-1`.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &T)> {
         self.0.iter().filter_map(|(path, _, summary)| Some((&**path, summary.as_ref()?)))

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http::Response;
 use k8s_openapi::api::core::v1::{Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use parking_lot::Mutex;
-use trireme_apiserver::{CachedObject, Console, ConsoleView, UserInfo};
+use trireme_apiserver::{Console, ConsoleView, UserInfo};
 use trireme_consensus::Consensus;
 use trireme_kinds::status::Status;
 use trireme_placement::zones::Zone;
@@ -16,14 +16,14 @@ use trireme_scheduler::risks::{Cluster, Risk};
 
 use crate::{
     bundle::Bundle,
-    capacity::{ClusterCapacity, NodeCapacity, PodAllocation, PodResources, namespace_allocation},
+    capacity_reports::CapacityReports,
     map::{Map, NodeSummary, PodPlace},
     objects::{Summaries, cached, decode, find, list, require_list},
     overview::{NAMING_NAMESPACE, Overview},
     page::{self, Settings},
     raft,
     recorder::Recorder,
-    shared_report::{SharedReport, to_json},
+    shared_report::{SharedReport, on_own_thread, to_json},
 };
 
 /// Who may get this may also see the Raft group.
@@ -34,8 +34,6 @@ const MASTERS_LIMIT: usize = 32;
 const RISKS_LIMIT: usize = 500;
 /// The map takes at most a tenth of a core, when all pods change all the time.
 const MAP_LIFETIME_FACTOR: u32 = 10;
-/// The capacity report decodes whole pods, but only those that have changed. It takes at most a twentieth of a core.
-const CAPACITY_LIFETIME_FACTOR: u32 = 20;
 /// The risks decode every pod each time. They take at most a fiftieth of a core.
 const RISKS_LIFETIME_FACTOR: u32 = 50;
 
@@ -48,10 +46,8 @@ pub struct MasterConsole {
     masters: Mutex<VecDeque<SocketAddr>>,
     recorder: Recorder,
     summaries: Arc<Mutex<(Summaries<NodeSummary>, Summaries<PodPlace>)>>,
-    node_capacities: Arc<Mutex<Summaries<NodeCapacity>>>,
-    pod_allocations: Arc<Mutex<Summaries<PodAllocation>>>,
     map: SharedReport,
-    capacity: SharedReport,
+    capacity: CapacityReports,
     risks: SharedReport,
     raft: SharedReport,
 }
@@ -66,10 +62,8 @@ impl MasterConsole {
             consensus,
             masters: Mutex::default(),
             summaries: Arc::default(),
-            node_capacities: Arc::default(),
-            pod_allocations: Arc::default(),
             map: SharedReport::new(MAP_LIFETIME_FACTOR),
-            capacity: SharedReport::new(CAPACITY_LIFETIME_FACTOR),
+            capacity: CapacityReports::new(),
             risks: SharedReport::new(RISKS_LIFETIME_FACTOR),
             // It only waits for the other members.
             raft: SharedReport::new(0),
@@ -95,8 +89,8 @@ impl MasterConsole {
         let summaries = self.summaries.clone();
         let make = move || {
             let (nodes, pods) = &mut *summaries.lock();
-            update(nodes, &cached::<Node>(&view), NodeSummary::of);
-            update(pods, &cached::<Pod>(&view), PodPlace::of);
+            nodes.update_from_cache(&cached::<Node>(&view), NodeSummary::of);
+            pods.update_from_cache(&cached::<Pod>(&view), PodPlace::of);
             to_json(&Map::new(&list(&view), nodes, pods))
         };
         self.map.get(on_own_thread(make)).await
@@ -108,47 +102,6 @@ impl MasterConsole {
         let zones = if may_list_zones { list(view) } else { Vec::new() };
         let namespace: Option<Namespace> = find(&cached::<Namespace>(view), NAMING_NAMESPACE).and_then(decode);
         to_json(&Overview::new(&self.cluster_id, namespace.as_ref(), &zones))
-    }
-
-    async fn cluster_capacity(&self, view: ConsoleView) -> Result<Bytes, Status> {
-        let nodes = self.node_capacities.clone();
-        let pods = self.pod_allocations.clone();
-        let make = move || {
-            let mut nodes = nodes.lock();
-            let mut pods = pods.lock();
-            update(&mut nodes, &cached::<Node>(&view), NodeCapacity::of);
-            update(&mut pods, &cached::<Pod>(&view), PodAllocation::of);
-            to_json(&ClusterCapacity::new(&list(&view), &nodes, &pods))
-        };
-        self.capacity.get(on_own_thread(make)).await
-    }
-
-    async fn namespace_capacity(&self, view: ConsoleView, namespace: String) -> Result<Bytes, Status> {
-        let pods = self.pod_allocations.clone();
-        on_own_thread(move || {
-            let mut pods = pods.lock();
-            update(&mut pods, &cached::<Pod>(&view), PodAllocation::of);
-            to_json(&namespace_allocation(&namespace, &pods))
-        })
-        .await
-    }
-
-    /// The resources of each pod on the node.
-    async fn node_capacity(&self, view: ConsoleView, node: String) -> Result<Bytes, Status> {
-        let pods = self.pod_allocations.clone();
-        on_own_thread(move || {
-            let mut pods = pods.lock();
-            let objects = cached::<Pod>(&view);
-            update(&mut pods, &objects, PodAllocation::of);
-            let mut on_node = Vec::new();
-            for (path, pod) in pods.iter() {
-                if pod.node() == node {
-                    on_node.extend(find(&objects, path).and_then(PodResources::of));
-                }
-            }
-            to_json(&on_node)
-        })
-        .await
     }
 
     async fn risks(&self, view: ConsoleView) -> Result<Bytes, Status> {
@@ -182,14 +135,6 @@ fn shorten(risks: &mut Vec<Risk>) {
     }
 }
 
-fn update<T>(summaries: &mut Summaries<T>, objects: &[Arc<CachedObject>], summarize: fn(&[u8]) -> Option<T>) {
-    summaries.update(objects.iter().map(|object| (&object.path, object.revision, &object.json[..])), summarize);
-}
-
-async fn on_own_thread(make: impl FnOnce() -> Result<Bytes, Status> + Send + 'static) -> Result<Bytes, Status> {
-    trireme_system::spawn_blocking(make).await.map_err(Status::internal_error)?
-}
-
 async fn require_map(view: &ConsoleView, user: &UserInfo) -> Result<(), Status> {
     require_list::<Node>(view, user).await?;
     require_list::<Pod>(view, user).await?;
@@ -207,17 +152,17 @@ impl Console for MasterConsole {
     async fn report(&self, view: &ConsoleView, user: &UserInfo, name: &str) -> Result<Bytes, Status> {
         if let Some(namespace) = name.strip_prefix("capacity/namespaces/") {
             view.require_list_in(user, "", "pods", namespace).await?;
-            return self.namespace_capacity(view.clone(), namespace.to_owned()).await;
+            return self.capacity.for_namespace(view.clone(), namespace).await;
         }
         if let Some(node) = name.strip_prefix("capacity/nodes/") {
             require_list::<Pod>(view, user).await?;
-            return self.node_capacity(view.clone(), node.to_owned()).await;
+            return self.capacity.for_node(view.clone(), node.to_owned()).await;
         }
         match name {
             "overview" => self.overview(view, user).await,
             "capacity" => {
                 require_map(view, user).await?;
-                self.cluster_capacity(view.clone()).await
+                self.capacity.for_cluster(view.clone()).await
             }
             "map" => {
                 require_map(view, user).await?;
