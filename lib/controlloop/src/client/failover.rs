@@ -3,7 +3,7 @@
 //!
 //! | Observation | Effect |
 //! | --- | --- |
-//! | a write succeeds | the count of failures returns to zero |
+//! | a write succeeds, or gets 404 or 409 | the count of failures returns to zero |
 //! | a request fails | one failure; the third one makes the client leave the master |
 //! | a request gets no response, or a heartbeat gets 429 | one failure, at most once in [`Timeouts::failure_interval`] |
 //! | the master's machine accepts no connection | the client leaves the master |
@@ -99,7 +99,7 @@ pub enum Observation<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestResult {
     Written,
-    /// A successful read, a request that no master took, or a 429, which every master might return.
+    /// A successful read, a request that no master took, or a rejection that needs no quorum, such as 403 or 429.
     Inconclusive,
     /// A 429 for a heartbeat. The master may have more than its share of the nodes.
     HeartbeatThrottled,

@@ -77,15 +77,20 @@ where
             pending.finish(match response.as_ref().map(Response::status) {
                 Ok(status) if status.is_server_error() => RequestResult::Failed,
                 Ok(StatusCode::TOO_MANY_REQUESTS) if is_heartbeat => RequestResult::HeartbeatThrottled,
-                Ok(StatusCode::TOO_MANY_REQUESTS) => RequestResult::Inconclusive,
-                Ok(_) if is_read => RequestResult::Inconclusive,
-                Ok(_) => RequestResult::Written,
+                Ok(status) if !is_read && needs_quorum(status) => RequestResult::Written,
+                Ok(_) => RequestResult::Inconclusive,
                 Err(error) if error.downcast_ref().is_some_and(legacy::Error::is_connect) => RequestResult::Inconclusive,
                 Err(_) => RequestResult::Failed,
             });
             response
         })
     }
+}
+
+/// Whether a master returns this status for a write only if it has a quorum. It confirms a conflict or a missing object with a
+/// linearizable read, but it can reject a bad, forbidden or throttled request by itself.
+fn needs_quorum(status: StatusCode) -> bool {
+    status.is_success() || matches!(status, StatusCode::CONFLICT | StatusCode::NOT_FOUND)
 }
 
 /// The masters can become busy while the heartbeat waits, so its timeout is read again when the normal one has passed.
@@ -174,7 +179,7 @@ mod tests {
         }
     }
 
-    async fn answer_a_write(masters: &Arc<Masters>, is_heartbeat: bool, status: u16) {
+    async fn send_write(masters: &Arc<Masters>, is_heartbeat: bool, status: u16) {
         let master = tower::service_fn(|_| std::future::ready(Response::builder().status(status).body(())));
         let mut request = Request::patch("/").body(()).unwrap();
         if is_heartbeat {
@@ -185,11 +190,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_refused_write_does_not_make_up_for_failures() {
-        for (status, expected) in [(200, "a"), (429, "b")] {
+        for (status, expected) in [(200, "a"), (404, "a"), (409, "a"), (400, "b"), (401, "b"), (403, "b"), (429, "b")] {
             let masters = masters();
             masters.on_connected("a");
             for status in [503, 503, status, 503] {
-                answer_a_write(&masters, false, status).await;
+                send_write(&masters, false, status).await;
             }
             assert_eq!(first(&masters), expected, "{status}");
         }
@@ -204,7 +209,7 @@ mod tests {
             for second in 1..300 {
                 tokio::time::advance(Duration::from_secs(1)).await;
                 masters.observe(Observation::PingAnswered { round_trip: Duration::from_millis(ping_ms) });
-                answer_a_write(&masters, is_heartbeat, 429).await;
+                send_write(&masters, is_heartbeat, 429).await;
                 left_after = left_after.or(abandoned.is_cancelled().then_some(second));
             }
             assert_eq!(left_after, expected, "heartbeat: {is_heartbeat}, pings of {ping_ms} ms");
