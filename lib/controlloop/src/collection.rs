@@ -31,12 +31,11 @@ pub enum Event {
     Bookmark { version: String },
 }
 
-/// Which events of a watch are decoded.
+/// Whether a watch skips the events that a later event of the same object has replaced. See [`crate::coalesce`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Versions {
-    All,
-    /// See [`crate::coalesce`].
-    Newest,
+pub enum Coalescing {
+    Off,
+    On,
 }
 
 /// Events that must be handled together.
@@ -86,13 +85,18 @@ impl Collection {
     }
 
     /// An event of the type `ERROR` becomes [`kube::Error::Api`].
-    pub async fn watch(&self, options: &WatchParams, after: &str, versions: Versions) -> kube::Result<BoxStream<'static, Batch>> {
+    pub async fn watch(
+        &self,
+        options: &WatchParams,
+        after: &str,
+        coalescing: Coalescing,
+    ) -> kube::Result<BoxStream<'static, Batch>> {
         let build = if self.wants_only_metadata { Request::watch_metadata } else { Request::watch };
         let request = build(&self.requests, options, after).map_err(kube::Error::BuildRequest)?;
         let lines = self.client.request_stream(request).await?.lines();
-        let batches = match versions {
-            Versions::All => lines.map(|line| vec![line]).boxed(),
-            Versions::Newest => newest_events(lines.boxed()).boxed(),
+        let batches = match coalescing {
+            Coalescing::Off => lines.map(|line| vec![line]).boxed(),
+            Coalescing::On => newest_events(lines.boxed()).boxed(),
         };
         let decode_object = self.decode_object;
         Ok(batches.map(move |lines| decode_batch(lines, decode_object)).boxed())
@@ -172,7 +176,7 @@ mod tests {
             (r#"{"kind":"Status","status":"Failure","code":500}"#, "500"),
         ];
         let body = cases.map(|(line, _)| line).join("\n") + "\n\n" + r#"{"type":"ADDED","object":{"meta"#;
-        let batches = answering(body).watch(&WatchParams::default(), "1", Versions::All).await.unwrap();
+        let batches = answering(body).watch(&WatchParams::default(), "1", Coalescing::Off).await.unwrap();
         let events = batches.flat_map(stream::iter).map(|event| match event {
             Ok(Event::Present(object)) => format!("{} is there", name(object.metadata())),
             Ok(Event::Deleted(object)) => format!("{} is deleted", name(object.metadata())),

@@ -23,7 +23,7 @@ use tokio::{
 };
 
 use crate::{
-    collection::{AnyObject, Batch, Collection, Event, Versions},
+    collection::{AnyObject, Batch, Coalescing, Collection, Event},
     lean::Lean,
     retry::Retry,
 };
@@ -93,7 +93,7 @@ impl<K> Update<K> {
 struct Reported {
     /// The objects that have been reported as present.
     uids: HashMap<ObjectKey, String>,
-    /// Those of them that the current list has not shown yet.
+    /// The reported objects that the current list has not shown yet.
     unlisted: HashSet<ObjectKey>,
     /// What the user of the stream has not taken yet.
     updates: VecDeque<Update<AnyObject>>,
@@ -136,23 +136,26 @@ impl Reported {
 enum StreamPhase {
     List { continue_token: Option<String> },
     StartWatch,
-    Read(BoxStream<'static, Batch>, Versions),
+    Read(BoxStream<'static, Batch>, Coalescing),
 }
 
-struct Follower {
+/// Lists and watches one collection, like the reflector of client-go.
+struct Reflector {
     collection: Collection,
     selection: ListParams,
     retry: Retry,
-    step: StreamPhase,
+    phase: StreamPhase,
     reported: Reported,
     /// All changes up to this resourceVersion have been reported.
     version: String,
     /// Whether a list is complete, and [`Update::Listed`] has not been reported for it yet.
     is_list_unreported: bool,
+    /// The resourceVersion that the stream must reach before it reports [`Update::Listed`]. `Some(0)` requires nothing. `None`
+    /// means that the master is on standby, and then the stream reports its objects, but never that it is synced.
     required_version: watch::Receiver<Option<u64>>,
 }
 
-impl Follower {
+impl Reflector {
     async fn next(&mut self) -> Update<AnyObject> {
         loop {
             if let Some(update) = self.reported.updates.pop_front() {
@@ -177,12 +180,12 @@ impl Follower {
     }
 
     async fn advance(&mut self) -> kube::Result<()> {
-        match std::mem::replace(&mut self.step, StreamPhase::StartWatch) {
+        match std::mem::replace(&mut self.phase, StreamPhase::StartWatch) {
             StreamPhase::List { continue_token } => Box::pin(self.list_page(continue_token)).await,
             StreamPhase::StartWatch => Box::pin(self.start_watch()).await,
             // The standby has ended, so the next step starts a watch without delays.
-            StreamPhase::Read(_, versions) if versions != self.wanted_versions() => Ok(()),
-            StreamPhase::Read(mut batches, versions) => {
+            StreamPhase::Read(_, coalescing) if coalescing != self.wanted_coalescing() => Ok(()),
+            StreamPhase::Read(mut batches, coalescing) => {
                 let batch = tokio::select! {
                     batch = timeout(SILENCE_TIMEOUT, batches.next()) => batch.ok().flatten(),
                     // A new watch of a control loop says at once how far it is, even if none of its objects has changed.
@@ -197,19 +200,19 @@ impl Follower {
                         event => self.on_event(event?),
                     }
                 }
-                self.step = StreamPhase::Read(batches, versions);
+                self.phase = StreamPhase::Read(batches, coalescing);
                 Ok(())
             }
         }
     }
 
-    /// Nothing acts on the objects during a standby.
-    fn wanted_versions(&self) -> Versions {
-        if self.required_version.borrow().is_some() { Versions::All } else { Versions::Newest }
+    /// Nothing acts on the objects during a standby, so only the newest state of each object needs to be decoded.
+    fn wanted_coalescing(&self) -> Coalescing {
+        if self.required_version.borrow().is_some() { Coalescing::Off } else { Coalescing::On }
     }
 
     async fn list_page(&mut self, continue_token: Option<String>) -> kube::Result<()> {
-        self.step = StreamPhase::List { continue_token: None };
+        self.phase = StreamPhase::List { continue_token: None };
         let is_first = continue_token.is_none();
         let page =
             self.collection.list(&ListParams { continue_token, limit: Some(OBJECTS_PER_PAGE), ..self.selection.clone() }).await?;
@@ -221,12 +224,13 @@ impl Follower {
             self.reported.present(object);
         }
         match page.metadata.continue_.filter(|token| !token.is_empty()) {
-            Some(token) => self.step = StreamPhase::List { continue_token: Some(token) },
+            Some(token) => self.phase = StreamPhase::List { continue_token: Some(token) },
             None => {
                 self.reported.end_list();
                 self.retry.reset();
                 self.version = page.metadata.resource_version.unwrap_or_default();
-                (self.step, self.is_list_unreported) = (StreamPhase::StartWatch, true);
+                self.phase = StreamPhase::StartWatch;
+                self.is_list_unreported = true;
             }
         }
         // Inside a master, the next page is there without waiting.
@@ -238,8 +242,8 @@ impl Follower {
         let ListParams { label_selector, field_selector, .. } = self.selection.clone();
         let timeout = self.retry.jitter.up_to(LONGEST_WATCH).as_secs().try_into().ok();
         let params = WatchParams { label_selector, field_selector, timeout, ..WatchParams::default() };
-        let versions = self.wanted_versions();
-        self.step = StreamPhase::Read(self.collection.watch(&params, &self.version, versions).await?, versions);
+        let coalescing = self.wanted_coalescing();
+        self.phase = StreamPhase::Read(self.collection.watch(&params, &self.version, coalescing).await?, coalescing);
         Ok(())
     }
 
@@ -262,7 +266,7 @@ impl Follower {
         let code = if let kube::Error::Api(status) = error { status.code } else { 0 };
         // The version of the watch is too old.
         if code == 410 {
-            self.step = StreamPhase::List { continue_token: None };
+            self.phase = StreamPhase::List { continue_token: None };
         }
         let url = self.collection.path();
         // It is routine that a custom kind is removed or changed.
@@ -332,17 +336,17 @@ fn follow_collection(
     retry: Retry,
     required_version: watch::Receiver<Option<u64>>,
 ) -> BoxStream<'static, Update<AnyObject>> {
-    let follower = Follower {
+    let reflector = Reflector {
         collection,
         selection,
         retry,
-        step: StreamPhase::List { continue_token: None },
+        phase: StreamPhase::List { continue_token: None },
         reported: Reported::new(known),
         version: String::new(),
         is_list_unreported: false,
         required_version,
     };
-    stream::unfold(Box::new(follower), |mut follower| async move { Some((follower.next().await, follower)) }).boxed()
+    stream::unfold(Box::new(reflector), |mut reflector| async move { Some((reflector.next().await, reflector)) }).boxed()
 }
 
 #[cfg(test)]

@@ -1,10 +1,7 @@
-//! What only the leader runs: the scheduler, the controllers, and the loop that keeps the cluster's first objects.
-//!
-//! The loops start when this master becomes the leader, and stop first when it no longer leads. Each of their writes carries the
-//! term in which the loop started, so the store refuses writes that arrive in a later term. A master that loses its quorum for a
-//! moment can lead again in the same term. Its new loops start only when the outcome of all earlier writes is known.
+//! Runs the control loops on the Raft leader: the scheduler, the controllers, and the loop that restores the bootstrap objects.
+//! Unlike in Kubernetes, they have no election of their own with a Lease. Start at [`run_while_leading`].
 
-use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, convert::Infallible, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use tokio::{
@@ -32,13 +29,13 @@ use crate::{
     settings::{MasterSettings, parse_api_switches, read_scheduler_config},
 };
 
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How long a master that does not lead waits before it starts its standby. It may be about to be elected, or to stop.
 const STANDBY_DELAY: Duration = Duration::from_secs(1);
 /// How often the default roles are written before the loops start without some of them.
 const ROLE_ATTEMPTS: usize = 5;
-/// How often the cluster's first objects are checked, as often as Kubernetes checks its system namespaces.
-const FIRST_OBJECTS_INTERVAL: Duration = Duration::from_secs(60);
+/// How often the bootstrap objects are checked, as often as Kubernetes checks its system namespaces.
+const BOOTSTRAP_INTERVAL: Duration = Duration::from_secs(60);
 /// How often the leader checks which masters serve the API.
 const MASTERS_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a leader waits for a missing encryption key before it lets another master try.
@@ -46,8 +43,8 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// How much longer the prefix of a node's pod range may be than that of the whole range, as in Kubernetes.
 const MAX_NODE_BITS: u8 = 16;
 
-/// What the leader's loops need.
-pub struct Leader {
+/// Starts and stops the control loops. Every master has one, since any master can become the leader.
+pub struct LoopSupervisor {
     pub api_server: Arc<ApiServer>,
     pub consensus: Arc<Consensus>,
     /// This master's API address.
@@ -81,9 +78,11 @@ impl AddressRanges {
     /// When a range is invalid, has the wrong size, or overlaps another one.
     pub fn new(settings: &MasterSettings) -> Result<Self> {
         let pods = settings.pod_cidrs()?;
-        let is_pair = |pods: &[IpCidr]| matches!(pods, [one, other] if one.is_ipv4() != other.is_ipv4());
-        ensure!(pods.len() == 1 || is_pair(&pods), "--pod-cidr must be one range, or one of IPv4 and one of IPv6");
-        pods.iter().try_for_each(|range| check_size(*range))?;
+        let is_dual_stack = matches!(pods[..], [one, other] if one.is_ipv4() != other.is_ipv4());
+        ensure!(pods.len() == 1 || is_dual_stack, "--pod-cidr must be one range, or one of IPv4 and one of IPv6");
+        for range in &pods {
+            check_size(*range)?;
+        }
         for services in settings.service_cidr.split(',').filter_map(|range| range.trim().parse::<IpCidr>().ok()) {
             let overlaps = pods.iter().any(|pods| pods.contains_range(services) || services.contains_range(*pods));
             ensure!(!overlaps, "--pod-cidr overlaps {services}, the range of Services; change it or --service-cidr");
@@ -119,34 +118,60 @@ fn check_size(range: IpCidr) -> Result<()> {
     Ok(())
 }
 
-/// Runs the loops whenever this master leads, until `shutdown`.
-pub async fn run_while_leading(leader: Leader, mut leadership: watch::Receiver<Leadership>, shutdown: CancellationToken) {
-    let mut stalled = leader.api_server.stalled();
+/// Runs the control loops whenever this master leads, until `shutdown`.
+///
+/// # Flow
+///
+/// 1. While another master leads, a [`Standby`] keeps the informers and the scheduler's view filled.
+/// 2. When this master is elected, it waits until all earlier writes have an outcome, and reads the newest resourceVersion.
+/// 3. It starts the loops. They act once their informers have reached that resourceVersion.
+/// 4. It cancels all loops when it loses the leadership or its quorum, when its watch cache stalls, or when any loop ends. Then it
+///    starts again at step 1.
+///
+/// # Guarantees
+///
+/// Each write of a loop carries the term in which the loop started, and the store rejects it in any other term. So a deposed leader
+/// changes nothing, even if it has not noticed the election yet. A master that loses its quorum for a moment can lead again in the
+/// same term. The term does not reject the writes of its old loops then, which is why step 2 waits for them.
+///
+/// # Caveats
+///
+/// The term protects only the store. A call to a cloud provider or a DNS server can still arrive after another master has taken
+/// over.
+pub async fn run_while_leading(
+    supervisor: LoopSupervisor,
+    mut leadership: watch::Receiver<Leadership>,
+    shutdown: CancellationToken,
+) {
+    let mut stalled = supervisor.api_server.stalled();
     loop {
         let mut standby = None;
         let (term, version) = tokio::select! {
-            Some(elected) = leader.wait_until_leading(&mut leadership) => elected,
-            () = leader.stand_by(&mut standby) => return,
+            Some(elected) = supervisor.wait_until_leading(&mut leadership) => elected,
+            never = supervisor.stand_by(&mut standby) => match never {},
             () = shutdown.cancelled() => return,
         };
         info!(%term, "leading; starting the control loops");
-        let Standby { informers, scheduler, running: _informers_running } = standby.unwrap_or_else(|| leader.start_standby());
+        let Standby { informers, scheduler, running: _informers_running } = standby.unwrap_or_else(|| supervisor.start_standby());
         informers.activate(version);
         let stop = shutdown.child_token();
-        let mut loops = leader.start(term, informers, scheduler, &stop);
+        let mut loops = supervisor.start(term, informers, scheduler, &stop);
         let ignores_loss = planted_bug!("fence/ignored") || planted_bug!("binding/twice");
         let failed = tokio::select! {
             _ = leadership.wait_for(|now| now.leading() != Some(term)), if !ignores_loss => None,
-            // The loops would miss the heartbeats of all nodes.
+            // The watch cache stops at an object that this master cannot decrypt. The controllers would then see no more
+            // heartbeats, and take every node for dead.
             _ = stalled.wait_for(|is_stalled| *is_stalled) => None,
             () = shutdown.cancelled() => None,
             Some(ended) = loops.join_next() => Some(ended),
         };
         // At a shutdown, a loop can end before this task notices the shutdown.
-        if let Some(ended) = failed.filter(|_| !shutdown.is_cancelled()) {
+        if let Some(ended) = failed
+            && !shutdown.is_cancelled()
+        {
             // Without its scheduler a cluster looks healthy but is not. So all loops restart, with a new list of all objects.
             error!(?ended, "a control loop stopped unexpectedly; restarting all of them");
-            sleep(RETRY_PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
         stop.cancel();
         while let Some(ended) = loops.join_next().await {
@@ -161,7 +186,7 @@ pub async fn run_while_leading(leader: Leader, mut leadership: watch::Receiver<L
     }
 }
 
-impl Leader {
+impl LoopSupervisor {
     /// Waits until this master may start its loops. Returns the term, and a resourceVersion that has all writes of earlier loops.
     /// `None` when the member has stopped.
     async fn wait_until_leading(&self, leadership: &mut watch::Receiver<Leadership>) -> Option<(Term, u64)> {
@@ -171,32 +196,32 @@ impl Leader {
                 self.recover_or_hand_over().await;
                 continue;
             }
-            let prepared = tokio::select! {
-                prepared = self.prepare(term) => prepared,
+            let caught_up = tokio::select! {
+                caught_up = self.catch_up_before_leading(term) => caught_up,
                 Ok(_) = leadership.wait_for(|now| now.leading() != Some(term)) => continue,
             };
-            match prepared {
+            match caught_up {
                 Ok(version) => return Some((term, version)),
                 Err(error) => warn!(%term, %error, "failed to confirm the writes of earlier control loops; retrying"),
             }
-            sleep(RETRY_PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
-    async fn prepare(&self, term: Term) -> Result<u64> {
-        // Writes of earlier loops in this term may still take effect. The scheduler must know them before it counts resources.
+    async fn catch_up_before_leading(&self, term: Term) -> Result<u64> {
+        // Writes of earlier loops in this term may still take effect. The scheduler must see them before it counts resources.
         self.consensus.wait_for_earlier_writes().await?;
         self.ensure_roles(term).await;
         Ok(self.api_server.newest_version().await?)
     }
 
-    /// Starts the standby as soon as it may read, and runs it until the future is dropped.
-    async fn stand_by(&self, standby: &mut Option<Standby>) {
+    /// Starts a standby as soon as RBAC lets it read, and runs it until the future is dropped. It stays in `standby`.
+    async fn stand_by(&self, standby: &mut Option<Standby>) -> Infallible {
         sleep(STANDBY_DELAY).await;
         while !self.api_server.has_role_of_informers() {
             sleep(STANDBY_DELAY).await;
         }
-        standby.insert(self.start_standby()).follow().await;
+        standby.insert(self.start_standby()).follow().await
     }
 
     fn start_standby(&self) -> Standby {
@@ -210,11 +235,12 @@ impl Leader {
         for _ in 0..ROLE_ATTEMPTS {
             let Err(error) = self.api_server.bootstrap_essentials(&context).await else { return };
             warn!(%error, "failed to write the roles of the control loops; retrying");
-            sleep(RETRY_PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
-    /// The leadership moves in the order of the ids, so that it reaches a master with the missing key if there is one.
+    /// Waits a moment for the stalled watch cache to recover, and otherwise transfers the leadership. The leadership moves in the
+    /// order of the member ids, so that it reaches a master with the missing encryption key if there is one.
     async fn recover_or_hand_over(&self) {
         let has_recovered = timeout(STALL_TIMEOUT, self.api_server.stalled().wait_for(|is_stalled| !is_stalled)).await.is_ok();
         let own = self.consensus.member_id();
@@ -289,7 +315,13 @@ impl Leader {
             ..ControllersConfig::default()
         };
         let controlling = trireme_controllers::run(informers, shared, client_of, controllers, self.clock.clone(), stop.clone());
-        loops.spawn(keep_first_objects(self.api_server.clone(), self.consensus.clone(), term, self.advertise, stop.clone()));
+        loops.spawn(reconcile_bootstrap_objects(
+            self.api_server.clone(),
+            self.consensus.clone(),
+            term,
+            self.advertise,
+            stop.clone(),
+        ));
         loops.spawn(controlling);
         let disabled = self.disabled.clone();
         let context = RequestContext::master("system:trireme").fenced(term);
@@ -303,9 +335,9 @@ impl Leader {
     }
 }
 
-/// Creates the cluster's first objects, and restores those that were deleted: without `kube-node-lease` no node could report.
+/// Creates the bootstrap objects, and restores them if they are deleted: without `kube-node-lease` no node could report.
 /// Also keeps the endpoints of the `kubernetes` Service equal to the masters that serve.
-async fn keep_first_objects(
+async fn reconcile_bootstrap_objects(
     api_server: Arc<ApiServer>,
     store: Arc<dyn Store>,
     term: Term,
@@ -319,8 +351,7 @@ async fn keep_first_objects(
             // In a new cluster no master is listed yet when its leader creates the Service.
             let listed = master_leases::addresses(store.as_ref()).await?;
             let masters: BTreeSet<SocketAddr> = listed.into_iter().chain([advertise]).collect();
-            if last_written.as_ref().is_none_or(|(at, published)| at.elapsed() >= FIRST_OBJECTS_INTERVAL || *published != masters)
-            {
+            if last_written.as_ref().is_none_or(|(at, published)| at.elapsed() >= BOOTSTRAP_INTERVAL || *published != masters) {
                 let addresses: Vec<SocketAddr> = masters.iter().copied().collect();
                 api_server.bootstrap(&context, &addresses).await?;
                 last_written = Some((Instant::now(), masters));
@@ -331,8 +362,8 @@ async fn keep_first_objects(
         let pause = match passed {
             Ok(()) => MASTERS_INTERVAL,
             Err(error) => {
-                warn!(%error, "failed to write the cluster's first objects; retrying");
-                RETRY_PAUSE
+                warn!(%error, "failed to write the bootstrap objects; retrying");
+                RETRY_DELAY
             }
         };
         if stop.run_until_cancelled(sleep(pause)).await.is_none() {

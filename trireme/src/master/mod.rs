@@ -36,7 +36,7 @@ pub use self::resources::{MemberResources, Resources};
 use self::{
     certificates::MasterCertificates,
     end::{End, wait_for_end},
-    leader::{AddressRanges, Leader},
+    leader::{AddressRanges, LoopSupervisor},
     listeners::Listeners,
     member::{Contact, join_cluster},
     servers::{Servers, ServersConfig},
@@ -170,7 +170,7 @@ impl ControlLoops {
             scheduler_metrics.register(registry);
             trireme_controlloop::queue_metrics::register(registry);
         });
-        let leader = Leader {
+        let supervisor = LoopSupervisor {
             api_server: servers.api_server.clone(),
             consensus: consensus.clone(),
             advertise: settings.advertise_api,
@@ -188,7 +188,7 @@ impl ControlLoops {
         };
         Self {
             master_lease: tokio::spawn(master_leases::run(consensus.clone(), settings.advertise_api, is_ready, stop.clone())),
-            leader: threads.spawn(leader::run_while_leading(leader, consensus.leadership(), stop.clone())),
+            leader: threads.spawn(leader::run_while_leading(supervisor, consensus.leadership(), stop.clone())),
             stop,
         }
     }

@@ -1,9 +1,9 @@
-//! What every master keeps ready for the moment at which it becomes the leader: the informers of pods and nodes, and the scheduler's
-//! view of the cluster. In a large cluster, filling them takes many seconds.
+//! What every master keeps ready for the moment at which it becomes the leader: the scheduler's view of the cluster, with the
+//! informers that feed it, and the controllers' informer of pods. In a large cluster, filling them takes many seconds.
 //!
 //! Invariant: nothing here writes, and no informer counts as synced before it has every write of earlier leaders.
 
-use std::sync::Arc;
+use std::{convert::Infallible, sync::Arc};
 
 use tokio_util::{
     sync::{CancellationToken, DropGuard},
@@ -28,12 +28,13 @@ impl Standby {
         let stop = CancellationToken::new();
         let informers = Informers::on_standby(client, TaskTracker::new(), stop.clone(), seed);
         let scheduler = scheduler.map(|config| Scheduler::new(&informers, SchedulerConfig { seed, ..config }));
+        // The first use of an informer starts it.
         informers.get::<PodSummary>();
         Self { informers, scheduler, running: stop.drop_guard() }
     }
 
     /// Follows the cluster until the future is dropped.
-    pub async fn follow(&mut self) {
+    pub async fn follow(&mut self) -> Infallible {
         if let Some(scheduler) = &mut self.scheduler {
             scheduler.stand_by().await;
         }

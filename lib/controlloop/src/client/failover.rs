@@ -6,7 +6,7 @@
 //! | a write succeeds, or gets 404 or 409 | the count of failures returns to zero |
 //! | a request fails | one failure; the third one makes the client leave the master |
 //! | a request gets no response, or a heartbeat gets 429 | one failure, at most once in [`Timeouts::failure_interval`] |
-//! | the master's machine accepts no connection | the client leaves the master |
+//! | [`super::Masters::leave_if_unreachable`] finds that the master accepts no connection | the client leaves the master |
 //! | a ping times out | the client leaves the master, and [`Load`] rises by one level |
 //! | no master finishes a handshake in time | `Load` rises by one level |
 //! | a ping is slow | `Load` rises until the ping timeout is ten times as long |

@@ -20,12 +20,12 @@ pub struct Masters {
 struct Shared {
     failover: Failover,
     /// Cancelled when the client leaves the current master. This ends its connections.
-    left: CancellationToken,
+    abandoned: CancellationToken,
 }
 
 impl Masters {
     pub fn new(names: Vec<String>) -> Arc<Masters> {
-        let shared = Shared { failover: Failover::new(names, Instant::now()), left: CancellationToken::new() };
+        let shared = Shared { failover: Failover::new(names, Instant::now()), abandoned: CancellationToken::new() };
         Arc::new(Masters { shared: Mutex::new(shared) })
     }
 
@@ -52,14 +52,14 @@ impl Masters {
         let mut shared = self.shared.lock();
         if let Decision::Leave(master) = shared.failover.observe(observation, Instant::now()) {
             tracing::warn!(master, ?observation, "a master has failed; trying the next one");
-            std::mem::take(&mut shared.left).cancel();
+            std::mem::take(&mut shared.abandoned).cancel();
         }
     }
 
     /// Records a new connection, and returns the token that ends it.
     pub(super) fn on_connected(&self, master: &str) -> CancellationToken {
         self.observe(Observation::Connected(master));
-        self.shared.lock().left.clone()
+        self.shared.lock().abandoned.clone()
     }
 
     pub(super) fn was_left_recently(&self, master: &str) -> bool {
@@ -84,12 +84,12 @@ mod tests {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let masters = Masters::new(vec![address.clone(), "b".to_owned()]);
-        let left = masters.on_connected(&address);
+        let abandoned = masters.on_connected(&address);
         masters.leave_if_unreachable().await;
-        assert_eq!((&masters.candidates()[0], left.is_cancelled()), (&address, false), "a master that is only busy");
+        assert_eq!((&masters.candidates()[0], abandoned.is_cancelled()), (&address, false), "a master that is only busy");
         drop(listener);
         masters.leave_if_unreachable().await;
-        assert_eq!((masters.candidates()[0].as_str(), left.is_cancelled()), ("b", true));
+        assert_eq!((masters.candidates()[0].as_str(), abandoned.is_cancelled()), ("b", true));
         assert!(!masters.on_connected("b").is_cancelled());
     }
 }

@@ -1,9 +1,24 @@
 //! A Kubernetes client that knows all masters and fails over between them.
 //!
-//! All masters have certificates for the same names. So the client always connects to `kubernetes`, and its connector chooses the
-//! master: the first one that accepts a connection and finishes the TLS handshake in time. The state machine in [`failover`]
-//! decides when the client leaves that master, and lengthens the timeouts while the masters are busy. The other modules only
-//! report to it.
+//! # Flow
+//!
+//! 1. All masters have certificates for the same names. So the client always connects to `kubernetes`, and [`FailoverConnector`]
+//!    chooses the master: the first one that accepts a connection and finishes the TLS handshake in time.
+//! 2. All requests share that HTTP/2 connection. [`requests`] reports how each request ends, and [`ping_monitor`] how fast the
+//!    master responds to pings.
+//! 3. From these reports, the state machine in [`failover`] decides when the client leaves the master. It also lengthens the
+//!    timeouts while the masters are busy.
+//! 4. To leave, [`Masters`] closes the connection. Its requests and watches fail, and the next request connects to the next master.
+//!
+//! # Guarantees
+//!
+//! The client never sends a request twice. Callers decide whether to retry, because a write that has failed in this way may have
+//! been applied. Informers resume their watches from their resourceVersion, which means the same on every master.
+//!
+//! # Caveats
+//!
+//! A master without a quorum still responds to pings and serves reads from its cache. So a client leaves such a master only when
+//! its requests fail. A node notices this at its next heartbeat.
 
 mod failover;
 #[cfg(test)]
@@ -113,7 +128,8 @@ impl FailoverConnector {
         let mut has_expired = false;
         let mut is_one_busy = false;
         for master in self.masters.candidates() {
-            // A master that cannot serve is quick to shake hands, so it would get all clients of the busy ones.
+            // Wait for a master that is only slow, rather than return to the one that has just failed. A master without a quorum
+            // finishes its handshakes quickly, so it would get all clients of the busy masters.
             if is_one_busy && self.masters.was_left_recently(&master) {
                 failures.push(format!("{master}: it failed a moment ago"));
                 continue;
@@ -138,7 +154,7 @@ impl FailoverConnector {
                 }
             }
         }
-        // Only now, so that one dead master does not make every connection slower.
+        // The timeouts grow only if every master has failed, so that one dead master does not make all connections slower.
         if has_expired {
             self.masters.observe(Observation::HandshakesTimedOut);
         }
@@ -291,7 +307,8 @@ mod tests {
         let client = connect(vec![silent_master(server, delay).await], tls).unwrap();
         for expected in [NORMAL_TIMEOUTS.handshake, delay + PING_INTERVAL + 2 * NORMAL_TIMEOUTS.ping] {
             let started = tokio::time::Instant::now();
-            assert!(client.apiserver_version().await.is_err());
+            let error = client.apiserver_version().await.unwrap_err();
+            assert!(matches!(error, kube::Error::Service(_)), "{error}");
             assert!((expected..expected + NORMAL_TIMEOUTS.ping).contains(&started.elapsed()), "{:?}", started.elapsed());
         }
     }
@@ -301,9 +318,12 @@ mod tests {
         let (server, tls) = tls();
         let (failing, failed_requests) = master(Arc::clone(&server), StatusCode::SERVICE_UNAVAILABLE).await;
         let client = connect(vec![failing, silent_master(server, Duration::from_secs(60)).await], tls).unwrap();
-        for _ in 0..4 {
-            assert!(client.apiserver_version().await.is_err());
+        for _ in 0..3 {
+            let error = client.apiserver_version().await.unwrap_err();
+            assert!(matches!(&error, kube::Error::Api(status) if status.code == 503), "{error}");
         }
+        let error = client.apiserver_version().await.unwrap_err();
+        assert!(matches!(error, kube::Error::Service(_)), "{error}");
         assert_eq!(failed_requests.load(Ordering::SeqCst), 3);
     }
 
