@@ -165,7 +165,7 @@ impl MemberBuilder {
             context: self.context.clone(),
             corruption: self.corruption().clone(),
             admission: CommandAdmission::new(self.context.clone(), commands, self.disks.clone(), &self.limits),
-            queues: ProposalQueues { own, leader },
+            queues: ProposalQueues { local: own, forward: leader },
             applied: self.applied.clone(),
             request_timeout: self.timing.request_timeout,
             failures: self.counters.proposals_failed.clone(),

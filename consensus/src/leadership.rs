@@ -20,7 +20,8 @@ pub enum Role {
     Leader,
     #[default]
     Follower,
-    /// Stands for election, or was elected and has not applied an entry of its term yet.
+    /// Stands for election. An elected leader also has this role until it has applied an entry of its term, and while no quorum
+    /// responds to it. That stops its control loops.
     Candidate,
     /// Receives the log without a vote.
     Learner,

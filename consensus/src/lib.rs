@@ -5,6 +5,14 @@
 //! `requests::proposals`, `requests::proposer` (or `requests::forward`, on a follower), `raft::log_store` and
 //! `raft::state_machine`; a read through `requests::read`. The life cycle of a member is in `membership::lifecycle`.
 //!
+//! # When the leader fails
+//!
+//! The followers elect a new leader when its lease has run out, or at once if its machine refuses connections
+//! (`requests::forward`). A proposal that has certainly not reached the log is retried on the new leader. A proposal that was sent
+//! without a response fails with `StoreError::Unknown`, because it may still be committed, and is never sent again. [`Leadership`]
+//! announces the new leader once it has applied everything that earlier leaders committed. The `trireme` crate then starts the
+//! scheduler and the controllers on that master (`master::leader`).
+//!
 //! # Life cycle of a member
 //!
 //! A member of the initial list of a new cluster starts as `Bootstrapping`, one that is added later as `Joining`, and one that

@@ -74,7 +74,7 @@ impl Collector for GroupCollector {
         let leadership = *member.leadership.borrow();
         let committed = member.context.raft.data_metrics().borrow_watched().local_committed.map_or(0, |id| id.index);
         let applied = member.applied.borrow().last_index().unwrap_or(0);
-        let pending = member.queues.own.waiting() + member.queues.leader.waiting();
+        let pending = member.queues.local.waiting() + member.queues.forward.waiting();
         let size = signed(member.context.state_machine.size_bytes());
         let compacted = signed(member.context.state_machine.compacted_revision().0);
         let mut gauges = vec![

@@ -2,8 +2,7 @@
 //!
 //! 1. It gets the taint `trireme.io/fencing`, if the limits allow one more.
 //! 2. Its provider is asked to power it off, until it answers that the machine is off. Without a provider, a node with
-//! self-fencing is
-//!    given the time to stop those pods itself.
+//!    self-fencing is given the time to stop those pods itself.
 //! 3. It gets the taint `out-of-service`. Kubernetes' controllers then delete its pods and detach its volumes.
 //! 4. Someone starts the machine, or its provider does. When the node is ready and its old pods are gone, it loses both taints.
 

@@ -47,8 +47,19 @@ pub struct Forwarder {
 
 enum SessionEnd {
     LeaderChanged,
-    Broken(String),
+    Broken(StreamError),
     ShuttingDown,
+}
+
+/// Why the stream to the leader can no longer be used.
+#[derive(Debug, thiserror::Error)]
+enum StreamError {
+    #[error("the stream was closed")]
+    Closed,
+    #[error("the leader closed the stream")]
+    ClosedByLeader,
+    #[error(transparent)]
+    Transport(Box<tonic::Status>),
 }
 
 impl Forwarder {
@@ -83,7 +94,7 @@ impl Forwarder {
                 SessionEnd::Broken(reason) => {
                     let reconnect = backoff.on_disconnect(started, Instant::now());
                     if let Some(times) = reconnect.log {
-                        tracing::info!(peer = %target.id, reason, times, "the stream to the leader broke; reconnecting");
+                        tracing::info!(peer = %target.id, %reason, times, "the stream to the leader broke; reconnecting");
                     }
                     self.expire_dead_leader(&target, &mut expired_term).await;
                     tokio::select! {
@@ -123,7 +134,7 @@ impl Forwarder {
                 while let Some(pending) = self.queue.try_next() {
                     pending.refuse("the leader cannot be reached");
                 }
-                return SessionEnd::Broken(status.to_string());
+                return SessionEnd::Broken(StreamError::Transport(status.into()));
             }
         };
         let applied = self.applied.clone();
@@ -160,8 +171,8 @@ impl Forwarder {
         }
     }
 
-    /// If the leader's machine refuses connections, its process is dead, and its lease need not run out before an election. This
-    /// affects liveness only; elections stay as they are. `expired_term` is the term for which this was last logged.
+    /// Ends the leader lease early if the leader's machine refuses connections, because its process is dead then. The election
+    /// itself is an ordinary one, so this affects only liveness. `expired_term` is the term for which this was last logged.
     async fn expire_dead_leader(&self, target: &KnownLeader, expired_term: &mut Option<u64>) {
         if !self.context.channels.is_refused(target.id, &target.address).await || self.target().as_ref() != Some(target) {
             return;
@@ -173,6 +184,8 @@ impl Forwarder {
         if expired_term.replace(vote.leader_id.term) != Some(vote.leader_id.term) {
             tracing::info!(peer = %target.id, term = vote.leader_id.term, "the leader's process and its lease have ended");
         }
+        // openraft has no call that ends a leader lease. But a member forgets the lease when it hears of a transfer, and a
+        // transfer to the dead leader itself elects nobody.
         let expire = TransferLeaderRequest::new(vote, target.id, None);
         if let Err(error) = self.context.raft.handle_transfer_leader(expire).await {
             tracing::warn!(%error, "failed to end the lease of the dead leader");
@@ -191,10 +204,7 @@ struct ForwardStream {
 
 impl ForwardStream {
     /// Sends `first` and waiting proposals of `queue` in one message.
-    ///
-    /// # Errors
-    /// Why the stream can no longer be used.
-    fn send(&mut self, first: PendingProposal, queue: &mut ProposalReceiver) -> Result<(), String> {
+    fn send(&mut self, first: PendingProposal, queue: &mut ProposalReceiver) -> Result<(), StreamError> {
         let mut proposals = Vec::new();
         let mut bytes = 0;
         let mut next = Some(first);
@@ -206,28 +216,28 @@ impl ForwardStream {
                 proposals.push(Forwarded { id: 0, command: command.clone() });
             }
             proposals.push(Forwarded { id: self.next_id, command });
-            next = (bytes < FORWARD_MESSAGE_BYTES && self.unanswered.len() < MAX_UNANSWERED).then(|| queue.try_next()).flatten();
+            if bytes >= FORWARD_MESSAGE_BYTES || self.unanswered.len() >= MAX_UNANSWERED {
+                break;
+            }
+            next = queue.try_next();
         }
         fail_point!("forward/send/before");
-        self.outgoing.send(ForwardRequest { proposals }).map_err(|_| "the stream was closed".to_owned())
+        self.outgoing.send(ForwardRequest { proposals }).map_err(|_| StreamError::Closed)
     }
 
     /// Receives one message of responses; cancel-safe.
-    ///
-    /// # Errors
-    /// Why there will be no more answers.
-    async fn receive_responses(&mut self) -> Result<(), String> {
-        let responses = self.responses.try_next().await.map_err(|status| status.to_string())?;
-        let responses = responses.ok_or_else(|| "the leader closed the stream".to_owned())?;
+    async fn receive_responses(&mut self) -> Result<(), StreamError> {
+        let responses = self.responses.try_next().await.map_err(|status| StreamError::Transport(status.into()))?;
+        let responses = responses.ok_or(StreamError::ClosedByLeader)?;
         fail_point!("forward/answer/after");
         let outcomes = responses.outcomes.into_iter();
         let answered =
             outcomes.filter_map(|response| Some((self.unanswered.remove(&response.id)?, parse_outcome(response)))).collect();
-        tokio::spawn(answer_callers(answered, self.applied.clone()));
+        tokio::spawn(respond_to_callers(answered, self.applied.clone()));
         Ok(())
     }
 
-    /// Receives answers until no caller waits.
+    /// Receives responses until no caller waits.
     async fn drain(mut self) {
         while !self.unanswered.is_empty() && self.receive_responses().await.is_ok() {}
     }
@@ -248,8 +258,8 @@ impl Drop for ForwardStream {
     }
 }
 
-/// Answers the callers. Their writes must be applied here first, and one wait for all of them is far less work than one for each.
-async fn answer_callers(
+/// Responds to the callers. Their writes must be applied here first, and one wait for all of them is far less work than one for each.
+async fn respond_to_callers(
     answered: Vec<(oneshot::Sender<ProposalOutcome>, ProposalOutcome)>,
     mut applied: watch::Receiver<Applied>,
 ) {

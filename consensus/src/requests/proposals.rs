@@ -29,7 +29,7 @@ use crate::{
     },
 };
 
-/// The pause before a refused proposal is tried again. It doubles each time, up to the longest.
+/// The delay before a refused proposal is retried. It doubles each time, up to `MAX_RETRY_DELAY`.
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(5);
 const MAX_RETRY_DELAY: Duration = Duration::from_millis(80);
 
@@ -37,9 +37,9 @@ const MAX_RETRY_DELAY: Duration = Duration::from_millis(80);
 #[derive(Clone)]
 pub struct ProposalQueues {
     /// For the log of this member, which must lead.
-    pub own: ProposalSender,
+    pub local: ProposalSender,
     /// For the leader, which must be another member.
-    pub leader: ProposalSender,
+    pub forward: ProposalSender,
 }
 
 /// Proposes the commands of this member's clients and of other members.
@@ -73,10 +73,12 @@ impl Proposals {
         result
     }
 
+    /// Sends the command to the leader, and tries again for as long as it has certainly not reached the log, until the request
+    /// timeout. It is never sent again after an unknown outcome, so it is applied at most once.
     async fn propose_until_accepted(&self, command: &Command) -> Result<CommandReply, StoreError> {
         let encoded = self.admission.encode(command)?;
         // The response to a keep-alive holds all that it changed, so a member that takes no entries can still return it.
-        let needs_entry = !matches!(command, Command::LeaseKeepAlive { .. });
+        let waits_for_local_apply = !matches!(command, Command::LeaseKeepAlive { .. });
         // Leases and compaction must not wait for a busy server.
         let wake = if matches!(command, Command::Transact(_)) { Wake::AfterGathering } else { Wake::Now };
         let deadline = Instant::now() + self.request_timeout;
@@ -86,7 +88,7 @@ impl Proposals {
             let leader = server.borrow_and_update().current_leader;
             let refused = match leader {
                 Some(leader) if leader == self.context.id => self.admission.refuse_as_leader(command),
-                _ if needs_entry => self.admission.refuse_as_follower(),
+                _ if waits_for_local_apply => self.admission.refuse_as_follower(),
                 _ => None,
             };
             let outcome = match refused {
@@ -94,7 +96,7 @@ impl Proposals {
                 None => self.attempt(leader, encoded.clone(), wake).await,
             };
             let reason = match outcome {
-                ProposalOutcome::Applied { result, .. } if !needs_entry => return result,
+                ProposalOutcome::Applied { result, .. } if !waits_for_local_apply => return result,
                 ProposalOutcome::Applied { index, result } => {
                     // This member must have applied the write, too, before its client gets the response.
                     wait_applied(&self.applied, index, Instant::now() + self.request_timeout).await.map_err(|error| {
@@ -123,8 +125,8 @@ impl Proposals {
     async fn attempt(&self, leader: Option<MemberId>, command: Bytes, wake: Wake) -> ProposalOutcome {
         let queue = match leader {
             None => return ProposalOutcome::Refused("no leader is known".to_owned()),
-            Some(leader) if leader == self.context.id => &self.queues.own,
-            Some(_) => &self.queues.leader,
+            Some(leader) if leader == self.context.id => &self.queues.local,
+            Some(_) => &self.queues.forward,
         };
         let (outcome, response) = oneshot::channel();
         if queue.send(PendingProposal { command, order: ProposalOrder::Any, outcome }, wake).await.is_err() {
@@ -154,7 +156,7 @@ impl Proposals {
         let command = codec::encode(&nothing).map_err(|error| StoreError::Failed(error.to_string()))?;
         let (outcome, response) = oneshot::channel();
         let pending = PendingProposal { command: command.into(), order: ProposalOrder::AfterEarlier, outcome };
-        self.queues.own.send(pending, Wake::Now).await.map_err(|_| shutting_down())?;
+        self.queues.local.send(pending, Wake::Now).await.map_err(|_| shutting_down())?;
         match response.await.map_err(|_| shutting_down())? {
             ProposalOutcome::Applied { result, .. } => result.map(drop),
             ProposalOutcome::NoSpace => Err(StoreError::NoSpace),

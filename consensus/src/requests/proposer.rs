@@ -80,7 +80,7 @@ impl Proposer {
             let (batch, rest) = take_batch(first, &mut self.queue, &self.limits);
             left_over = rest;
             if self.writer.is_out_of_space() {
-                answer_all(batch, &ProposalOutcome::NoSpace);
+                respond_to_all(batch, &ProposalOutcome::NoSpace);
                 continue;
             }
             let raft = self.raft.clone();
@@ -104,13 +104,16 @@ async fn propose(raft: &Raft, batch: Vec<PendingProposal>, commit_timeout: Durat
                 pending.respond(ProposalOutcome::Applied { index, result });
             }
         }
-        Ok(Err(error)) => answer_all(batch, &outcome_of(&error)),
+        Ok(Err(error)) => respond_to_all(batch, &outcome_of(&error)),
         Err(_) => {
-            answer_all(batch, &ProposalOutcome::Unknown(format!("the entry was not committed within {commit_timeout:?}")));
+            respond_to_all(batch, &ProposalOutcome::Unknown(format!("the entry was not committed within {commit_timeout:?}")));
         }
     }
 }
 
+/// A refused proposal is retried, so only a proposal that is certainly not in the log may count as refused. openraft returns
+/// `ForwardToLeader` only before it appends the entry. For an appended entry that a new leader replaces, it returns
+/// `LogEntryDiscarded`, and that entry may still be committed.
 fn outcome_of(error: &RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> ProposalOutcome {
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
@@ -121,7 +124,7 @@ fn outcome_of(error: &RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> Pr
     }
 }
 
-fn answer_all(batch: Vec<PendingProposal>, outcome: &ProposalOutcome) {
+fn respond_to_all(batch: Vec<PendingProposal>, outcome: &ProposalOutcome) {
     for pending in batch {
         pending.respond(outcome.clone());
     }

@@ -15,7 +15,7 @@ use crate::{
         log_store::LogStore,
         wire::proto::{ReadIndexRequest, Reader, read_index_response},
     },
-    requests::read_index::OwnReadIndex,
+    requests::read_index::{OwnReadIndex, ReadIndexError},
     transport::questions::Questions,
 };
 
@@ -47,9 +47,9 @@ impl ReadBarrier {
             let leader = self.leader();
             let attempt = tokio::select! {
                 attempt = self.read_index() => attempt,
-                () = tokio::time::sleep_until(deadline) => Err("the leader did not respond in time".to_owned()),
+                () = tokio::time::sleep_until(deadline) => Err(ReadIndexError::TimedOut),
                 // A leader that is cut off never answers.
-                () = self.context.wait_until(|| self.leader() != leader) => Err("the leader has changed".to_owned()),
+                () = self.context.wait_until(|| self.leader() != leader) => Err(ReadIndexError::LeaderChanged),
             };
             let reason = match attempt {
                 Ok(index) => return wait_applied(&self.applied, index, deadline).await,
@@ -67,17 +67,17 @@ impl ReadBarrier {
     }
 
     /// The leader's read index.
-    async fn read_index(&self) -> Result<u64, String> {
-        let leader = self.context.leader().ok_or_else(|| "no leader is known".to_owned())?;
+    async fn read_index(&self) -> Result<u64, ReadIndexError> {
+        let leader = self.context.leader().ok_or(ReadIndexError::NoLeader)?;
         if leader.id == self.context.id {
             return self.own_read_index.get().await;
         }
         let reader = Some(Reader { member: self.context.id.0, dir: self.dir, voted_term: self.log.voted_term() });
         let response = self.read_indexes.ask(leader.addressee(), ReadIndexRequest { reader }).await;
-        match response.map_err(|status| status.to_string())?.outcome {
+        match response.map_err(|status| ReadIndexError::Transport(status.into()))?.outcome {
             Some(read_index_response::Outcome::Index(index)) => Ok(index),
-            Some(read_index_response::Outcome::Refused(reason)) => Err(reason),
-            None => Err("the leader's response is empty".to_owned()),
+            Some(read_index_response::Outcome::Refused(reason)) => Err(ReadIndexError::RefusedByLeader(reason)),
+            None => Err(ReadIndexError::EmptyResponse),
         }
     }
 }

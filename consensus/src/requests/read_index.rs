@@ -7,7 +7,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream::FuturesUnordered};
-use openraft::ServerState;
+use openraft::{ServerState, errors::Fatal};
 use trireme_primitives::member::MemberId;
 use trireme_storage::planted_bug;
 
@@ -16,36 +16,54 @@ use crate::{
     group_rules::is_quorum,
     member::Member,
     raft::{
-        types::{StoredMembership, term_of},
+        types::{StoredMembership, TypeConfig, term_of},
         wire::proto::{Reader, VotedTermRequest},
     },
     requests::shared_call::SharedCall,
     transport::{Addressee, questions::Questions},
 };
 
-const NO_QUORUM: &str = "no quorum confirmed that this member is the leader";
+/// Why a member has no read index. The read is tried again until its timeout.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum ReadIndexError {
+    #[error("no leader is known")]
+    NoLeader,
+    #[error("this member is not the leader, or has not committed an entry of its term yet")]
+    NotLeader,
+    #[error("the leader has changed")]
+    LeaderChanged,
+    #[error("no quorum confirmed that this member is the leader")]
+    NoQuorum,
+    #[error("the leader did not respond in time")]
+    TimedOut,
+    /// With the leader's own error, as it has sent it.
+    #[error("{0}")]
+    RefusedByLeader(String),
+    #[error("the leader's response is empty")]
+    EmptyResponse,
+    #[error(transparent)]
+    Transport(Box<tonic::Status>),
+    #[error(transparent)]
+    RaftStopped(Box<Fatal<TypeConfig>>),
+    #[error("this member is shutting down")]
+    ShuttingDown,
+}
 
 /// The read index of this member, if it leads. Callers share the confirmation.
 #[derive(Clone)]
 pub struct OwnReadIndex {
-    pub shared: SharedCall<Result<u64, String>>,
+    pub shared: SharedCall<Result<u64, ReadIndexError>>,
     pub confirmer: ReadIndexConfirmer,
 }
 
 impl OwnReadIndex {
     /// The read index, if this member leads and a quorum confirms that now.
-    ///
-    /// # Errors
-    /// Why this member has none.
-    pub async fn get(&self) -> Result<u64, String> {
-        self.shared.result().await.unwrap_or_else(|| Err("this member is shutting down".to_owned()))
+    pub async fn get(&self) -> Result<u64, ReadIndexError> {
+        self.shared.result().await.unwrap_or(Err(ReadIndexError::ShuttingDown))
     }
 
     /// The read index for another member. Its request counts as its confirmation, so in a group of three nobody else is asked.
-    ///
-    /// # Errors
-    /// Why this member has none.
-    pub async fn get_for(&self, reader: Option<Reader>) -> Result<u64, String> {
+    pub async fn get_for(&self, reader: Option<Reader>) -> Result<u64, ReadIndexError> {
         let leader = self.confirmer.leader_state().await?;
         if reader.is_some_and(|reader| leader.has_quorum_with(self.confirmer.context.id, reader)) {
             return Ok(leader.committed);
@@ -87,16 +105,13 @@ impl ReadIndexConfirmer {
     }
 
     /// An index that covers every write that any leader acknowledged before the call.
-    ///
-    /// # Errors
-    /// Why this member cannot know it.
-    pub async fn read_index(self) -> Result<u64, String> {
+    pub async fn read_index(self) -> Result<u64, ReadIndexError> {
         let leader = self.leader_state().await?;
-        tokio::time::timeout(self.response_timeout, self.confirm(&leader)).await.map_err(|_| NO_QUORUM.to_owned())??;
+        tokio::time::timeout(self.response_timeout, self.confirm(&leader)).await.map_err(|_| ReadIndexError::NoQuorum)??;
         Ok(leader.committed)
     }
 
-    async fn leader_state(&self) -> Result<LeaderState, String> {
+    async fn leader_state(&self) -> Result<LeaderState, ReadIndexError> {
         let own = self.context.id;
         let leader = self.context.raft.with_raft_state(move |state| {
             let vote = state.vote_ref();
@@ -107,12 +122,12 @@ impl ReadIndexConfirmer {
             let membership = state.membership_state.effective().clone();
             (is_leader && term_of(committed) == term).then_some(LeaderState { term, committed: committed.index, membership })
         });
-        let leader = leader.await.map_err(|fatal| fatal.to_string())?;
-        leader.ok_or_else(|| "this member is not the leader, or has not committed an entry of its term yet".to_owned())
+        let leader = leader.await.map_err(|fatal| ReadIndexError::RaftStopped(fatal.into()))?;
+        leader.ok_or(ReadIndexError::NotLeader)
     }
 
     /// Waits until a quorum has answered, after the call, that it has not voted in a later term.
-    async fn confirm(&self, leader: &LeaderState) -> Result<(), String> {
+    async fn confirm(&self, leader: &LeaderState) -> Result<(), ReadIndexError> {
         if planted_bug!("read/unconfirmed") {
             return Ok(());
         }
@@ -122,7 +137,7 @@ impl ReadIndexConfirmer {
         let mut responses: FuturesUnordered<_> = others.map(|(id, member)| self.confirmation(*id, member, leader.term)).collect();
         let mut confirmed = BTreeSet::from([self.context.id]);
         while !is_quorum(membership.get_joint_config(), &confirmed) {
-            confirmed.extend(responses.next().await.ok_or_else(|| NO_QUORUM.to_owned())?);
+            confirmed.extend(responses.next().await.ok_or(ReadIndexError::NoQuorum)?);
         }
         Ok(())
     }

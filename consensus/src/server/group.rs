@@ -31,7 +31,7 @@ impl GroupService {
     pub async fn read_index(&self, request: proto::ReadIndexRequest) -> proto::ReadIndexResponse {
         let outcome = match self.read_index.get_for(request.reader).await {
             Ok(index) => Outcome::Index(index),
-            Err(reason) => Outcome::Refused(reason),
+            Err(error) => Outcome::Refused(error.to_string()),
         };
         proto::ReadIndexResponse { outcome: Some(outcome) }
     }

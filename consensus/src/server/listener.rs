@@ -1,6 +1,6 @@
 //! Accepts the connections of other members.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{error::Error, net::SocketAddr, sync::Arc};
 
 use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
@@ -46,19 +46,19 @@ impl PeerListener {
             let this = self.clone();
             async move {
                 if let Err(reason) = this.serve_connection(stream, peer).await {
-                    tracing::debug!(%peer, reason, "the connection of a member ended");
+                    tracing::debug!(%peer, %reason, "the connection of a member ended");
                 }
             }
         })
         .await;
     }
 
-    async fn serve_connection(self, stream: TcpConnection, peer: SocketAddr) -> Result<(), String> {
+    async fn serve_connection(self, stream: TcpConnection, peer: SocketAddr) -> Result<(), Box<dyn Error + Send + Sync>> {
         let tls = self.channels.tls().clone();
         let Some(stream) = handshake(stream, peer, tls.server.clone()).await else { return Ok(()) };
         if !tls.is_member(stream.get_ref().1.peer_certificates()) {
             tracing::warn!(%peer, "refused a client whose certificate does not belong to a member of this cluster");
-            return Err("not the certificate of a member".to_owned());
+            return Err("not the certificate of a member".into());
         }
         let expected = Arc::new(ExpectedTarget {
             cluster: self.channels.cluster().clone(),
@@ -69,7 +69,7 @@ impl PeerListener {
         let server = PeerServer { services: self.services };
         if stream.get_ref().1.alpn_protocol() == Some(FRAMES) {
             let connection = FramedConnection::new(stream, self.channels.timing());
-            return serve_frames(connection, &server, &expected).await.map_err(|status| status.to_string());
+            return Ok(serve_frames(connection, &server, &expected).await?);
         }
         let server = peer_server::PeerServer::new(server)
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
@@ -82,10 +82,7 @@ impl PeerListener {
             .initial_connection_window_size(8 << 20)
             .keep_alive_interval(self.channels.timing().keep_alive_interval)
             .keep_alive_timeout(self.channels.timing().keep_alive_timeout);
-        builder
-            .serve_connection(TokioIo::new(stream), TowerToHyperService::new(TargetCheck { expected, inner: server }))
-            .await
-            .map_err(|error| error.to_string())
+        builder.serve_connection(TokioIo::new(stream), TowerToHyperService::new(TargetCheck { expected, inner: server })).await
     }
 }
 
