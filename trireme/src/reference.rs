@@ -101,9 +101,10 @@ fn the_reference_of_commands_is_current() {
 #[test]
 fn the_reference_of_settings_is_current() {
     let mut page = format!(
-        "{GENERATED}\n# Settings\n\nThis page lists the settings of masters and nodes. You can give each setting as a flag, as an \
-         environment variable, or as a key in the file of `--config`, where the key is the flag without its dashes. A flag overrides a \
-         variable, and both override the file. `trireme config master` and `trireme config node` print the resulting settings.\n"
+        "{GENERATED}\n# Settings\n\nThis page lists the settings of masters and nodes. You can give each setting as a flag, or \
+         as a key in the file of `--config`, where the key is the flag without its dashes. Most also have an environment variable. \
+         A flag overrides a variable, and both override the file. \
+         `trireme config master` and `trireme config node` print the resulting settings.\n"
     );
     let commands = cli::definition();
     for name in DAEMONS {

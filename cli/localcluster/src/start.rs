@@ -26,7 +26,7 @@ const DAY_SECONDS: u64 = 24 * 3600;
 pub struct UpArgs {
     #[command(flatten)]
     pub dir: DataDirArgs,
-    /// The number of masters: 1, 3 or 5. An even number tolerates no more failures than the odd number below it [default: 3].
+    /// The number of masters, at most 9. An even number tolerates no more failures than the odd number below it [default: 3].
     #[arg(long, value_name = "COUNT")]
     pub masters: Option<usize>,
     /// The number of nodes [default: 3, or 1 with `--runtime cri`].

@@ -125,7 +125,7 @@ impl MembershipChanges {
         let known = |stored: &StoredMembership| stored.membership().get_node(&id).cloned();
         let Some(member) = known(&self.context.stored_membership()) else {
             // This response ends a member permanently, so it must come from the current leader, not from a deposed one.
-            let committed = self.read_index.get().await.map_err(ConsensusError::NoLeader)?;
+            let committed = self.read_index.get().await.map_err(|error| ConsensusError::NoLeader(error.to_string()))?;
             let stored = self.context.stored_membership();
             let newest = stored.log_id().as_ref().map_or(0, |log_id| log_id.index);
             if known(&stored).is_some() || newest > committed || newest < request.membership_index {

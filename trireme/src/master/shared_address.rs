@@ -98,9 +98,9 @@ impl SharedAddressKeeper {
             return replace(consensus, claim, Operation::delete(KEY)).await;
         }
         // Followers probe too, so that a new leader knows at once whether the holder died with the old one.
-        let responses = async |holder| matches!(timeout(PROBE_TIMEOUT, consensus.peer_status(holder)).await, Ok(Ok(_)));
+        let responds = async |holder| matches!(timeout(PROBE_TIMEOUT, consensus.peer_status(holder)).await, Ok(Ok(_)));
         let heard_at = match (&*state, claim.holder) {
-            (VirtualIpRole::Watching { claim: known, heard_at }, Some(holder)) if *known == claim && !answers(holder).await => {
+            (VirtualIpRole::Watching { claim: known, heard_at }, Some(holder)) if *known == claim && !responds(holder).await => {
                 *heard_at
             }
             _ => Instant::now(),

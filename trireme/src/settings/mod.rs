@@ -109,7 +109,7 @@ pub struct MasterSettings {
     /// wait for another controller].
     #[arg(long, env = "TRIREME_LOAD_BALANCER_POOL", value_name = "RANGES", value_delimiter = ',')]
     pub load_balancer_pool: Vec<PoolRange>,
-    /// Create the StorageClass `standard` if the cluster has no default class. Its volumes are directories on the nodes.
+    /// Create the StorageClass `standard` if the cluster has no default class. Its volumes are on the nodes' own disks.
     #[arg(long, env = "TRIREME_DEFAULT_STORAGE_CLASS")]
     pub default_storage_class: bool,
     /// How long an old revision can still be read and watched before it is compacted, in seconds.
@@ -226,7 +226,7 @@ pub struct NodeSettings {
     /// The port of the node agent's kubelet API, which serves logs, exec and metrics.
     #[arg(long, env = "TRIREME_PORT", value_name = "PORT", default_value_t = 10250)]
     pub port: u16,
-    /// The container runtime.
+    /// The container runtime. `auto` chooses `cri` if its pod network is ready, and otherwise `embedded` or `hollow`.
     #[arg(long, env = "TRIREME_RUNTIME", value_enum, default_value_t = RuntimeChoice::Auto)]
     pub runtime: RuntimeChoice,
     /// The socket of containerd or CRI-O.
@@ -296,7 +296,7 @@ pub struct NodeSettings {
     #[arg(long, env = "TRIREME_SHUTDOWN_GRACE_PERIOD_CRITICAL_PODS", value_name = "DURATION",
           value_parser = duration_flag::parse)]
     pub shutdown_grace_period_critical_pods: Option<SignedDuration>,
-    /// Stop the pods with state when this node is cut off, so that they can start elsewhere. The value is the watchdog that
+    /// Stop the stateful pods when this node is cut off, so that they can start elsewhere. The value is the watchdog that
     /// resets the machine if that fails, such as `/dev/watchdog`. Use `without-watchdog` only to try it out.
     #[arg(long, env = "TRIREME_SELF_FENCING", value_name = "DEVICE")]
     pub self_fencing: Option<PathBuf>,

@@ -36,7 +36,7 @@ const NEVER_FOR_CLUSTER: [&str; 2] = ["second-address", "tunnel"];
 
 #[derive(Debug, Args)]
 pub struct ConfigureArgs {
-    /// Apply --set, --unset and --env to every machine, one at a time. A machine that is off gets the change when it returns.
+    /// Apply --set, --unset and --env to every machine, zone by zone. A machine that is off gets the change when it returns.
     #[arg(long)]
     pub cluster: bool,
     /// Change a setting of `trireme master` or `trireme node`. May be given more than once.
