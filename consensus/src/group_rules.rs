@@ -63,7 +63,7 @@ pub struct Group {
     pub learners: BTreeSet<MemberId>,
     /// Members that answer the leader, including the leader.
     pub alive: BTreeSet<MemberId>,
-    /// Those of them that have nearly all of the log, so that they can soon acknowledge the next entries.
+    /// The members among them that have nearly all of the log, so that they can soon acknowledge the next entries.
     pub current: BTreeSet<MemberId>,
     /// The tie-breakers among the other members that answer.
     pub tie_breakers: BTreeSet<MemberId>,

@@ -41,7 +41,7 @@ struct PurgePlan {
 fn plan(log: &LogSizes, applied: Option<u64>, snapshot: Option<u64>, limits: &Limits) -> PurgePlan {
     let beyond = log.last_beyond(limits.kept_bytes).min(snapshot);
     let freed_bytes = beyond.map_or(0, |index| log.bytes_after(None) - log.bytes_after(Some(index)));
-    let by_bytes = beyond.filter(|_| freed_bytes > limits.kept_bytes / MIN_PURGE_DIVISOR);
+    let by_bytes = if freed_bytes > limits.kept_bytes / MIN_PURGE_DIVISOR { beyond } else { None };
     let min_entries = limits.snapshot_entries.clamp(1, MIN_PURGE_ENTRIES);
     let by_entries = snapshot.and_then(|newest| newest.checked_sub(limits.kept_entries));
     let by_entries = by_entries.filter(|index| log.count_through(*index) >= min_entries);

@@ -85,7 +85,7 @@ impl Drop for Threads {
 }
 
 /// A second thread keeps a long computation, such as decoding large entries, from delaying heartbeats. On a small machine it rarely
-/// has a processor of its own, and waking it costs 8% of each write.
+/// has a CPU of its own, and waking it costs 8% of each write.
 fn worker_threads() -> usize {
     if trireme_system::processors() > 2 { 2 } else { 1 }
 }

@@ -45,7 +45,7 @@ pub struct Host {
     pub(crate) world: World,
     address: IpAddr,
     state: Arc<Mutex<HostState>>,
-    /// Those of all machines. The scheduler starts them in its next step.
+    /// The processes that wait to start, on all machines. The scheduler starts them in its next step.
     starting: Arc<Mutex<Vec<Starting>>>,
 }
 

@@ -10,7 +10,7 @@ const ROUNDS_LIMIT: usize = 4;
 pub async fn gather(batch_size: impl Fn() -> usize) {
     for _ in 0..ROUNDS_LIMIT {
         let before = batch_size();
-        // In the first turn connections read their requests, and in the second these reach the batch.
+        // After the first yield, connections have read their requests. After the second, the requests are in the batch.
         yield_now().await;
         yield_now().await;
         if batch_size() == before {

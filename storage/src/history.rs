@@ -199,15 +199,21 @@ pub(crate) fn range(
     let mut collector = Collector { request, result: RangeResult { revision, ..RangeResult::default() } };
     match &request.range {
         KeyRange::One(key) => match overrides.get(key) {
-            Some(overridden) => overridden.iter().for_each(|key_value| collector.add(key_value)),
-            None => current(view, key)?.iter().for_each(|key_value| collector.add(key_value)),
+            Some(Some(overridden)) => collector.add(overridden),
+            Some(None) => {}
+            None => {
+                if let Some(key_value) = current(view, key)? {
+                    collector.add(&key_value);
+                }
+            }
         },
         KeyRange::Span { start, end } => {
             let ahead = overrides.range::<Bytes, _>(start..).take_while(|(key, _)| end.is_empty() || *key < end);
             let collect = |row: MergedRow<'_, &Option<KeyValue>>| {
                 match row {
                     MergedRow::Stored { key, row } => collector.add_stored(key, row)?,
-                    MergedRow::Overridden(key_value) => key_value.iter().for_each(|key_value| collector.add(key_value)),
+                    MergedRow::Overridden(Some(key_value)) => collector.add(key_value),
+                    MergedRow::Overridden(None) => {}
                 }
                 Ok(ControlFlow::Continue(()))
             };

@@ -328,7 +328,7 @@ mod tests {
                 let row = undo.encode();
                 // The value is at the end of the row, so decoding cannot detect a cut within it. RocksDB's checksums can.
                 let header = row.len() - undo.previous.as_ref().map_or(0, |previous| previous.value.len());
-                prop_assert!(UndoRow::decode(row.slice(..cut.index(header))).is_err());
+                prop_assert!(matches!(UndoRow::decode(row.slice(..cut.index(header))), Err(EngineError::Corruption(_))));
                 prop_assert_eq!(UndoRow::decode(row), Ok(undo));
             }
         }

@@ -15,8 +15,8 @@
 //! and watches can start at any revision back to the compaction point, and compaction is one range delete. The values of the keys
 //! that were written last also stay in memory (`recent_values`), so the next write of such a key reads nothing from RocksDB.
 //!
-//! The data directory of a master has two engines (`docs/decisions/005-two-databases.md`). That of the log ([`engine::segments`])
-//! syncs every append. That of the state does not sync: after a crash, the log restores what is missing.
+//! The data directory of a master has two engines (`docs/decisions/005-two-databases.md`). The log's engine
+//! ([`engine::segments`]) syncs every append. The state's engine does not sync: after a crash, the log restores what is missing.
 //!
 //! A snapshot for another member is a RocksDB checkpoint, sent file by file with checksums. `trireme snapshot save` writes the
 //! same files as one stream (`portable`), and `restore` turns them into the start of a new cluster.

@@ -114,7 +114,9 @@ impl RaftLog {
         state.unclean_tail = false;
         state.bounds.first.get_or_insert(first);
         state.bounds.last = Some(last);
-        records.iter().for_each(|record| state.sizes.push(record.index, record.record.len()));
+        for record in records {
+            state.sizes.push(record.index, record.record.len());
+        }
         Ok(())
     }
 

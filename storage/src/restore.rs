@@ -159,9 +159,9 @@ mod tests {
         let into = |bytes: &[u8], bump| restore(Arc::new(MemoryEngine::new()), &mut &*bytes, &new_cluster(bump));
         let mut flipped = bytes.clone();
         flipped[bytes.len() / 2] ^= 4;
-        assert!(into(&flipped, 0).is_err());
-        assert!(into(&bytes[..bytes.len() - 100], 0).is_err());
-        assert!(into(&bytes, u64::MAX).is_err());
+        assert!(matches!(into(&flipped, 0), Err(PortableError::Checksum)));
+        assert!(matches!(into(&bytes[..bytes.len() - 100], 0), Err(PortableError::Truncated)));
+        assert!(matches!(into(&bytes, u64::MAX), Err(PortableError::Store(StoreError::InvalidTransaction(_)))));
         assert!(into(&bytes, 0).is_ok());
     }
 }

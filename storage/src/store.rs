@@ -76,7 +76,8 @@ impl From<EngineError> for StoreError {
     }
 }
 
-/// A key-value store with revisions. Every method can be called on any member of the group.
+/// A key-value store with revisions. Every method can be called on any member of the group. In a master, `Consensus`
+/// implements it, and the API server wraps that in its `EncryptedStore`.
 #[async_trait]
 pub trait Store: Send + Sync + 'static {
     /// Runs a transaction. `Ok` means that it is durable on a majority and applied on this member. Transactions that only read

@@ -203,7 +203,7 @@ fn run_operations(
         responses.push(match operation {
             Operation::Put { key, value, lease, return_previous } => {
                 let previous = put(draft, key, value, *lease)?;
-                OperationResult::Put { previous: previous.filter(|_| *return_previous) }
+                OperationResult::Put { previous: if *return_previous { previous } else { None } }
             }
             Operation::Delete { range, return_previous } => {
                 let key_values = draft.all(range)?;

@@ -255,8 +255,8 @@ mod tests {
 
     #[test]
     fn messages_without_required_fields_are_refused() {
-        assert!(parse_append_request(proto::AppendRequest::default()).is_err());
-        assert!(parse_append_response(proto::AppendResponse::default()).is_err());
-        assert!(parse_vote_request(proto::VoteRequest::default()).is_err());
+        assert!(matches!(parse_append_request(proto::AppendRequest::default()), Err(WireError::Missing(_))));
+        assert!(matches!(parse_append_response(proto::AppendResponse::default()), Err(WireError::Missing(_))));
+        assert!(matches!(parse_vote_request(proto::VoteRequest::default()), Err(WireError::Missing(_))));
     }
 }

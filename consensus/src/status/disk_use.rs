@@ -40,7 +40,7 @@ impl DiskUse {
     }
 }
 
-/// Asks another member. That of a release without this call answers with an error.
+/// Asks another member. A member of a release without this call returns an error.
 pub async fn fetch_disk_use(channels: &Channels, member: Addressee<'_>) -> Result<DiskUse, ConsensusError> {
     let response = channels.client(member, TrafficClass::Control).disk_use(DiskUseRequest {}).await;
     let DiskUseResponse { size_bytes, sync_mean_seconds, sync_p99_seconds } =

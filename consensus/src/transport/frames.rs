@@ -1,7 +1,7 @@
 //! A stream of messages in both directions, on a TLS connection of its own and without HTTP/2.
 //!
 //! A frame has a length of four bytes, its kind in one byte, and for most kinds a message. Each end sends keep-alives while it
-//! has nothing else to send, also when it does not read. So an end that is only slow is not taken for a dead one.
+//! has nothing else to send, even when it does not read. So an end that is only slow is not taken for a dead one.
 
 use std::{io, pin::pin, time::Duration};
 
@@ -262,10 +262,11 @@ mod tests {
     async fn both_ends_give_up_on_a_silent_peer() {
         let start = Instant::now();
         let (client, _silent) = connect();
-        assert!(client.call::<String, String>(&proto::OpenStream::default(), stream::pending()).await.is_err());
+        let called = client.call::<String, String>(&proto::OpenStream::default(), stream::pending()).await;
+        assert_eq!(called.err().map(|status| status.code()), Some(Code::Unknown));
         assert_eq!(start.elapsed(), Duration::from_secs(2));
         let (_silent, server) = connect();
-        assert!(server.serve::<String, String>(Ok).await.is_err());
+        assert_eq!(server.serve::<String, String>(Ok).await.unwrap_err().code(), Code::Unknown);
         assert_eq!(start.elapsed(), Duration::from_secs(4));
     }
 

@@ -356,7 +356,8 @@ mod tests {
             assert_eq!(check(response.clone()).unwrap(), response);
         }
         assert!(check(Err(wire::conflict(log_id(1, 6)))).is_ok());
-        assert!(check(Err(wire::conflict(log_id(1, 5)))).is_err());
+        let error = check(Err(wire::conflict(log_id(1, 5)))).unwrap_err().to_string();
+        assert!(error.contains("it has lost entry 5"), "{error}");
         assert!(check(Err(AppendError::HigherVote(Vote::new(2, MemberId(2))))).is_ok());
     }
 

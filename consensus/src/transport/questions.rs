@@ -1,7 +1,7 @@
 //! A call that a member makes all the time, as questions on a stream that stays open. A question then costs a few bytes, and no
 //! headers, stream and tasks of its own.
 //!
-//! Answers come in the order of the questions, so each question has its own response, also one that nobody waits for any longer.
+//! Responses come in the order of the questions. So each question gets its own response, even if nobody waits for it any longer.
 
 use std::{
     collections::{HashMap, VecDeque},

@@ -46,7 +46,7 @@ async fn members_use_new_certificates_without_a_restart() {
         assert!(matches!(foreign, Err(TlsError::Name(_))), "{foreign:?}");
         let mut mixed = cluster.keys();
         mixed.credentials.key = cluster.keys().credentials.key;
-        assert!(member.replace_keys(&mixed).is_err(), "a key of another certificate");
+        assert!(matches!(member.replace_keys(&mixed), Err(TlsError::Certificate(_))), "a key of another certificate");
         member.replace_keys(&cluster.keys()).unwrap();
     }
     // All connections of this member are opened again, in both directions.

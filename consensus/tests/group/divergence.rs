@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use prometheus_client::{encoding::text::encode, registry::Registry};
-use trireme_consensus::{Consensus, Limits, Timing};
+use trireme_consensus::{Consensus, ConsensusError, Limits, Timing};
 use trireme_primitives::member::MemberId;
 use trireme_storage::{
     engine::{Durability, Keyspace, WriteBatch, memory::MemoryEngine},
@@ -51,7 +51,7 @@ async fn check_isolated(cluster: &Cluster, odd: MemberId, key: &str) {
         assert!(read(&cluster.members[other], key).await.unwrap().is_some());
     }
     // It cannot become the leader, not even by request.
-    assert!(cluster.members[&leader].transfer_leadership(odd).await.is_err());
+    assert!(matches!(cluster.members[&leader].transfer_leadership(odd).await, Err(ConsensusError::Refused(_))));
     eventually_led_by_others(cluster, odd).await;
 }
 

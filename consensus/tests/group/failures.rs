@@ -263,7 +263,7 @@ async fn a_dead_leader_is_replaced_quickly() {
     cluster.shutdown().await;
 }
 
-/// Without pauses, the attempts to connect to a dead member would take a whole processor of the leader.
+/// Without pauses, the attempts to connect to a dead member would take a whole CPU of the leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_pauses_between_attempts_to_reach_a_dead_member() {
     let mut cluster = Cluster::start().await;

@@ -178,7 +178,7 @@ async fn one_snapshot_is_enough_for_a_member_that_is_slow_to_take_it() {
     cluster.links.heal();
     eventually("a snapshot is on its way", || async { (snapshots() > 0).then_some(()) }).await;
     write_many().await;
-    // Several turns of the purger.
+    // Several passes of the purger.
     tokio::time::sleep(Duration::from_millis(500)).await;
     slow_state.writes.set_hanging(false);
     converge(&cluster).await;

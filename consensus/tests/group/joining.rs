@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::net::TcpListener;
 use trireme_consensus::{Consensus, ConsensusError, Limits, Member, Refusal, Role};
-use trireme_storage::store::Store;
+use trireme_storage::store::{Store, StoreError};
 
 use crate::cluster::{Cluster, Disk, WAIT_TIMEOUT, converge, eventually, id, put, read, test_timing, write};
 
@@ -259,8 +259,10 @@ async fn a_real_member_takes_no_response_from_a_second_group() {
 
     let alone = &cluster.members[&id(7)];
     let (written, was_read) = tokio::join!(alone.transact(put("key", "lost")), alone.read_barrier());
-    assert!(written.is_err() && was_read.is_err(), "{written:?} {was_read:?}");
-    assert!(alone.remove(id(13)).await.is_err());
+    assert!(matches!(written, Err(StoreError::Unavailable(_) | StoreError::Unknown(_))), "{written:?}");
+    assert!(matches!(was_read, Err(StoreError::Unavailable(_))), "{was_read:?}");
+    let removed = alone.remove(id(13)).await;
+    assert!(matches!(removed, Err(ConsensusError::NoLeader(_) | ConsensusError::Unreachable(_))), "{removed:?}");
     assert!(alone.removal().is_none(), "{:?}", alone.removal());
     assert_eq!(read(&cluster.members[&id(1)], "key").await.unwrap(), None);
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use trireme_consensus::{Limits, Timing};
-use trireme_storage::store::Store;
+use trireme_storage::store::{Store, StoreError};
 
 use crate::{
     cluster::{Cluster, Disk, eventually, put, read, read_stale, test_timing, write},
@@ -49,7 +49,10 @@ async fn late_responses_do_not_confirm_a_deposed_leader() {
     tokio::time::sleep(Duration::from_millis(50)).await;
     cluster.links.release(old, others[1], Way::Back);
     let found = reading.await.unwrap();
-    assert!(found.as_ref().is_err() || found.as_ref().is_ok_and(|value| value.as_deref() == Some("new")), "stale: {found:?}");
+    match found {
+        Ok(value) => assert_eq!(value.as_deref(), Some("new"), "a stale read"),
+        Err(error) => assert!(matches!(error, StoreError::Unavailable(_)), "{error}"),
+    }
     // The late responses have arrived.
     unanswered.await.unwrap().unwrap();
 

@@ -120,10 +120,13 @@ impl Informers {
     fn start<K: Watched>(&self, selection: ListParams) -> Arc<Informer<K>> {
         let informer = Informer::new();
         let fed = informer.clone();
-        self.spawn(self.follow(selection).for_each(move |update| {
-            fed.apply(update);
-            std::future::ready(())
-        }));
+        let updates = self.follow(selection);
+        self.spawn(async move {
+            let mut updates = std::pin::pin!(updates);
+            while let Some(update) = updates.next().await {
+                fed.apply(update);
+            }
+        });
         informer
     }
 

@@ -104,7 +104,11 @@ impl PeerGroup {
     pub fn of(pod: &PodSummary) -> PeerGroup {
         let is_on_host = pod.spec.as_ref().is_some_and(|spec| spec.is_on_host_network);
         let status = pod.status.as_ref().filter(|status| !matches!(status.phase.as_deref(), Some("Succeeded" | "Failed")));
-        let addresses = status.filter(|_| !is_on_host).into_iter().flat_map(|status| status.pod_ips.iter().flatten());
+        let pod_ips = match status {
+            Some(status) if !is_on_host => status.pod_ips.as_deref().unwrap_or_default(),
+            _ => &[],
+        };
+        let addresses = pod_ips.iter();
         PeerGroup {
             namespace: pod.metadata.namespace.clone().unwrap_or_default(),
             labels: pod.metadata.labels.clone().unwrap_or_default(),
@@ -114,7 +118,7 @@ impl PeerGroup {
     }
 }
 
-/// Those of containers and of sidecars.
+/// The ports of containers and of sidecars.
 fn named_ports(pod: &PodSummary) -> Vec<NamedPort> {
     let Some(spec) = &pod.spec else { return Vec::new() };
     let sidecars = spec.init_containers.iter().flatten().filter(|init| init.restart_policy.as_deref() == Some("Always"));

@@ -70,8 +70,10 @@ impl DnsSettings {
     }
 
     fn add_host(&mut self, address: &str, names: &[&str]) -> Result<(), String> {
-        let address: IpAddr =
-            address.parse().ok().filter(|_| !names.is_empty()).ok_or("write an IP address, and then its names")?;
+        let address: IpAddr = match address.parse() {
+            Ok(address) if !names.is_empty() => address,
+            _ => return Err("write an IP address, and then its names".to_owned()),
+        };
         for name in names.iter().map(|name| pattern(name)).collect::<Result<Vec<_>, _>>()? {
             let addresses = self.hosts.entry(name).or_default();
             if !addresses.contains(&address) {
@@ -83,7 +85,8 @@ impl DnsSettings {
 
     fn add_rewrite(&mut self, from: &str, rest: &[&str]) -> Result<(), String> {
         let [to] = rest else { return Err("write a name, and then the name that it stands for".to_owned()) };
-        let (from, to) = (pattern(from)?, pattern(to)?);
+        let from = pattern(from)?;
+        let to = pattern(to)?;
         if to.starts_with('*') && !from.starts_with('*') {
             return Err("the second name can have a wildcard only if the first has one".to_owned());
         }

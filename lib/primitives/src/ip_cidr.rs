@@ -205,10 +205,20 @@ mod tests {
         ] {
             assert_eq!(cidr(text).to_string(), expected);
         }
-        for bad in ["10.244.0.0", "10.244.0.0/33", "::/129", "10.0.0/8", "10.0.0.0/-1", "::/300", "", "fd00::%1/64"] {
-            assert!(bad.parse::<IpCidr>().is_err(), "{bad}");
+        for (bad, why) in [
+            ("10.244.0.0", "no prefix length"),
+            ("", "no prefix length"),
+            ("10.244.0.0/33", "more than the address has bits"),
+            ("::/129", "more than the address has bits"),
+            ("10.0.0/8", "does not start with an IP address"),
+            ("fd00::%1/64", "does not start with an IP address"),
+            ("10.0.0.0/-1", "not a number"),
+            ("::/300", "not a number"),
+        ] {
+            let error = bad.parse::<IpCidr>().unwrap_err();
+            assert!(error.why.contains(why), "{error}");
         }
-        assert!(IpCidr::from_first("fd00::1/64").is_err());
+        assert_eq!(IpCidr::from_first("fd00::1/64").unwrap_err().text, "fd00::1/64");
         assert_eq!(IpCidr::from_first("fd00::/64"), Ok(cidr("fd00::/64")));
         assert_eq!((cidr("10.244.0.0/16"), cidr("10.96.0.0/12")), (IpCidr::PODS, IpCidr::SERVICES));
     }

@@ -34,7 +34,7 @@ pub struct Row {
 /// Rows in the order of their revisions. The rows of one revision are all in one batch.
 #[derive(Clone, Debug)]
 pub struct Batch {
-    /// That of the last row.
+    /// The revision of the last row.
     pub revision: u64,
     compressed: Bytes,
 }
@@ -82,7 +82,9 @@ impl Frame {
     /// # Errors
     /// [`io::ErrorKind::UnexpectedEof`] at the end of the stream. Other errors when it is broken or malformed.
     pub async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Self> {
-        let (tag, revision, length) = (stream.read_u8().await?, stream.read_u64().await?, stream.read_u32().await?);
+        let tag = stream.read_u8().await?;
+        let revision = stream.read_u64().await?;
+        let length = stream.read_u32().await?;
         let mut payload = vec![0; length as usize];
         stream.read_exact(&mut payload).await?;
         match tag {

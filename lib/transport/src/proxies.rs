@@ -81,7 +81,10 @@ impl Proxies {
                 return "*,0.0.0.0/0,::/0";
             }
             let has_port = entry.matches(':').count() == 1 || entry.contains("]:");
-            let host = entry.rsplit_once(':').filter(|_| has_port).map_or(entry, |(host, _)| host);
+            let host = match entry.rsplit_once(':') {
+                Some((host, _port)) if has_port => host,
+                _ => entry,
+            };
             host.trim_start_matches('*').trim_matches(['[', ']'])
         });
         entries.chain([LOOPBACK]).collect::<Vec<_>>().join(",")

@@ -168,7 +168,9 @@ mod tests {
         shutdown.cancel();
         accepting.await.unwrap().drain(Duration::from_secs(1)).await;
         assert_eq!(clients[0].read_u8().await.unwrap(), 0, "this connection had enough time");
-        assert!(clients[1].read_u8().await.is_err(), "this connection took too long");
-        assert!(TcpStream::connect(address).await.is_err(), "the listener is closed");
+        let closed = clients[1].read_u8().await.unwrap_err();
+        assert_eq!(closed.kind(), std::io::ErrorKind::UnexpectedEof, "this connection took too long");
+        let refused = TcpStream::connect(address).await.unwrap_err();
+        assert_eq!(refused.kind(), std::io::ErrorKind::ConnectionRefused, "the listener is closed");
     }
 }

@@ -208,7 +208,9 @@ pub async fn reload_changed(mut files: Vec<WatchedFiles>, shutdown: Cancellation
             () = tokio::time::sleep(CHECK_INTERVAL) => {}
         }
         let checking = trireme_system::spawn_blocking(move || {
-            files.iter_mut().for_each(WatchedFiles::check);
+            for watched in &mut files {
+                watched.check();
+            }
             files
         });
         match checking.await {

@@ -110,7 +110,10 @@ fn is_uri(uri: &str) -> bool {
             && scheme.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte))
     };
     let host = uri_host(uri);
-    let port = host.rsplit_once(':').filter(|_| !host.ends_with(']')).map_or("", |(_, port)| port);
+    let port = match host.rsplit_once(':') {
+        Some((_, port)) if !host.ends_with(']') => port,
+        _ => "",
+    };
     !uri.contains(|character: char| character.is_ascii_control())
         && before_path.split_once(':').is_none_or(|(scheme, _)| is_scheme(scheme))
         && before_query.split('%').skip(1).all(is_escape)

@@ -23,7 +23,10 @@ pub fn blocks(pem: &str) -> impl Iterator<Item = Block<'_>> {
         let (content, end) = chunk.split_once("\n-----END ")?;
         let mut lines = content.lines();
         let first = lines.next()?.trim_end();
-        let label = first.strip_suffix("-----").filter(|_| end.lines().next().map(str::trim_end) == Some(first))?;
+        let label = first.strip_suffix("-----")?;
+        if end.lines().next().map(str::trim_end) != Some(first) {
+            return None;
+        }
         let headers = lines.clone().take_while(|line| line.contains(':')).count();
         let base64: String = lines.skip(headers).flat_map(str::split_ascii_whitespace).collect();
         Some(Block { label, has_headers: headers > 0, der: BASE64.decode(base64).ok()? })

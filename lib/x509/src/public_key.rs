@@ -70,7 +70,7 @@ impl PublicKey {
         Some(modulus.len() * 8 - modulus.first().map_or(0, |byte| byte.leading_zeros() as usize))
     }
 
-    /// False also if the scheme is not one for this key.
+    /// A scheme that does not fit this key gives false, too.
     pub fn verifies(&self, scheme: Scheme, message: &[u8], signature: &[u8]) -> bool {
         let with_ring = |algorithm: &'static dyn VerificationAlgorithm, key: &[u8]| {
             UnparsedPublicKey::new(algorithm, key).verify(message, signature).is_ok()

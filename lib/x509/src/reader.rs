@@ -47,7 +47,8 @@ impl<'a> Reader<'a> {
     /// The content of a text that is one SEQUENCE and nothing else.
     pub fn of_sequence(der: &'a [u8]) -> Option<Self> {
         let mut outer = Self(der);
-        outer.enter(SEQUENCE).filter(|_| outer.is_empty())
+        let content = outer.enter(SEQUENCE)?;
+        outer.is_empty().then_some(content)
     }
 
     pub fn is_empty(self) -> bool {
@@ -179,7 +180,11 @@ impl<'a> Reader<'a> {
             _ => return None,
         };
         let text = format!("{century}{}", str::from_utf8(digits).ok()?);
-        let time = DateTime::strptime("%Y%m%d%H%M%S", &text).ok().filter(|_| text.len() == 14 && !text.ends_with("60"))?;
+        let is_leap_second = text.ends_with("60");
+        if text.len() != 14 || is_leap_second {
+            return None;
+        }
+        let time = DateTime::strptime("%Y%m%d%H%M%S", &text).ok()?;
         // Certificates that never expire end with the year 9999, a day after the last timestamp of jiff.
         Some(Offset::UTC.to_timestamp(time).unwrap_or(Timestamp::MAX))
     }

@@ -102,10 +102,10 @@ impl Data {
 }
 
 fn bounded<'a>(space: &'a OrdMap<Bytes, Bytes>, span: Span<'a>) -> impl Iterator<Item = (&'a Bytes, &'a Bytes)> {
-    // The map panics if the start of a range is after its end.
+    // The map panics if the start of a range is after its end. So an empty span becomes the range from its end to its end.
     let start = if span.is_empty() { span.end } else { span.start };
     let end = if span.end.is_empty() { Bound::Unbounded } else { Bound::Excluded(span.end) };
-    space.range::<_, [u8]>((Bound::Included(start), end)).take_while(move |_| !span.is_empty())
+    space.range::<_, [u8]>((Bound::Included(start), end))
 }
 
 impl View for Data {

@@ -197,6 +197,6 @@ mod tests {
             sink.finish(source.manifest()).map(|()| to.hash())
         };
         assert_eq!(install([0, 500]), Ok(from.hash()));
-        assert!(install([500, 0]).is_err(), "files written in another order must be read again");
+        assert!(matches!(install([500, 0]), Err(StoreError::Failed(_))), "files written in another order must be read again");
     }
 }

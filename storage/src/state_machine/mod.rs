@@ -164,7 +164,11 @@ impl StateMachine {
             .backend_commit
             .time(|| if planted_bug!("apply/two-batches") { rows.halves().iter().try_for_each(write) } else { write(rows) });
         match written {
-            Ok(()) => events.iter().for_each(|batch| recent.record(batch)),
+            Ok(()) => {
+                for batch in events.iter() {
+                    recent.record(batch);
+                }
+            }
             // The rows may appear when the engine is reopened.
             Err(_) => *recent = RecentValues::default(),
         }
@@ -188,8 +192,9 @@ impl StateMachine {
             return Ok(None);
         };
         let is_on_disk = self.inner.engine.get(Keyspace::Meta, APPLIED_KEY)?.as_ref() == Some(&unconfirmed.applied);
-        let Some(batch) = writer.unconfirmed.take().filter(|_| is_on_disk) else {
-            return Ok(None);
+        let batch = match writer.unconfirmed.take() {
+            Some(batch) if is_on_disk => batch,
+            _ => return Ok(None),
         };
         let is_retried = batch.applied == applied;
         let results = self.publish(batch);
@@ -240,7 +245,9 @@ impl StateMachine {
             published.applied = Some(batch.applied);
             published.leases = batch.leases;
             published.size.record(&batch.events);
-            batch.hashes.into_iter().for_each(|(revision, hash)| published.hashes.push(revision, hash));
+            for (revision, hash) in batch.hashes {
+                published.hashes.push(revision, hash);
+            }
             compacted
         };
         self.inner.hub.publish(batch.events);

@@ -157,8 +157,8 @@ fn a_short_record_cannot_allocate_much_memory() {
         let mut payload = vec![253];
         payload.extend_from_slice(&length.to_le_bytes());
         assert_eq!(codec::decode::<Bytes>(&record_of(&payload)), Err(CodecError::Malformed("LimitExceeded".into())), "{length}");
-        assert!(codec::decode::<String>(&record_of(&payload)).is_err(), "{length}");
-        assert!(codec::decode::<Vec<u64>>(&record_of(&payload)).is_err(), "{length}");
+        assert!(matches!(codec::decode::<String>(&record_of(&payload)), Err(CodecError::Malformed(_))), "{length}");
+        assert!(matches!(codec::decode::<Vec<u64>>(&record_of(&payload)), Err(CodecError::Malformed(_))), "{length}");
     }
 }
 
@@ -199,11 +199,18 @@ where
     prop_assert_eq!(&codec::decode::<T>(&record).unwrap(), value);
     let mut flipped = record.clone();
     flipped[damage.position.index(record.len())] ^= 1 << damage.bit;
-    prop_assert!(codec::decode::<T>(&flipped).is_err());
-    prop_assert!(codec::decode::<T>(&record[..damage.cut.index(record.len())]).is_err());
+    let is_detected = matches!(
+        codec::decode::<T>(&flipped),
+        Err(CodecError::Checksum | CodecError::NewerVersion { .. } | CodecError::Malformed(_))
+    );
+    prop_assert!(is_detected);
+    prop_assert!(matches!(
+        codec::decode::<T>(&record[..damage.cut.index(record.len())]),
+        Err(CodecError::Truncated | CodecError::Checksum)
+    ));
     let mut longer = record.clone();
     longer.push(0);
-    prop_assert!(codec::decode::<T>(&longer).is_err());
+    prop_assert!(matches!(codec::decode::<T>(&longer), Err(CodecError::Checksum | CodecError::Malformed(_))));
     let mut payload = record[1..record.len() - 4].to_vec();
     for (position, byte) in &damage.overwritten {
         let position = position.index(payload.len());
@@ -235,7 +242,7 @@ proptest! {
         if let Some(version) = noise.first_mut() {
             *version = codec::VERSION;
         }
-        prop_assert!(codec::decode::<Command>(&noise).is_err());
+        prop_assert!(matches!(codec::decode::<Command>(&noise), Err(CodecError::Truncated | CodecError::Checksum)));
     }
 }
 

@@ -212,7 +212,7 @@ fn a_failed_validation_changes_nothing() {
         assert_eq!(copy(source.engine.as_ref(), target.engine.as_ref(), &mut |_| Err(refusal.clone())), Err(refusal.clone()));
         assert_eq!(dump(target.engine.as_ref()), before, "{}", target.name);
         let empty = target.engine.stage().unwrap().commit(&mut |_| Ok(()));
-        assert!(empty.is_err(), "{}: nothing was staged", target.name);
+        assert!(matches!(empty, Err(EngineError::Corruption(_) | EngineError::Io { .. })), "{}: nothing was staged", target.name);
         assert_eq!(dump(target.engine.as_ref()), before, "{}", target.name);
         put_one(target.engine.as_ref(), "c", "3");
     }
@@ -223,7 +223,11 @@ fn file_names_outside_the_directory_are_rejected() {
     for fixture in both() {
         for name in ["", "..", "../x", "/etc/x", "a/b", ".hidden", "a\0b"] {
             let mut stage = fixture.engine.stage().unwrap();
-            assert!(stage.write_at(name, 0, b"x").is_err(), "{} accepted {name:?}", fixture.name);
+            assert!(
+                matches!(stage.write_at(name, 0, b"x"), Err(EngineError::Corruption(_))),
+                "{} accepted {name:?}",
+                fixture.name
+            );
         }
     }
 }

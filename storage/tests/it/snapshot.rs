@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proptest::prelude::*;
 use trireme_storage::{
     command::Command,
-    engine::{Engine, Keyspace},
+    engine::{Engine, EngineError, Keyspace},
     model::{KeyRange, RangeRequest, Revision},
     portable::{self, PortableError, PortableSnapshot},
     snapshot::{SnapshotManifest, SnapshotSource},
@@ -114,8 +114,10 @@ proptest! {
         let before = (to.hash(), to.applied(), all_events(&to));
         let mut flipped = stream.clone();
         flipped[position.index(stream.len())] ^= 1 << bit;
+        // Any error is right here: it depends on the part of the stream that has the flipped bit.
         prop_assert!(receive(&to, &flipped).is_err());
-        prop_assert!(receive(&to, &stream[..cut.index(stream.len())]).is_err());
+        let cut_off = receive(&to, &stream[..cut.index(stream.len())]);
+        prop_assert!(matches!(cut_off, Err(PortableError::Truncated | PortableError::NotSnapshot)), "{cut_off:?}");
         prop_assert_eq!((to.hash(), to.applied(), all_events(&to)), before);
     }
 }
@@ -145,7 +147,12 @@ fn the_snapshot_of_another_engine_is_rejected_and_changes_nothing() {
         to.apply(&batch(7, &[put("old", "state")])).unwrap();
         let before = (to.hash(), to.applied(), dump(target.engine.as_ref()));
         let received = receive(&to, &portable_snapshot(&from, 1000));
-        assert!(received.is_err(), "{} accepted a snapshot of {}", target.name, source.name);
+        assert!(
+            matches!(received, Err(PortableError::Store(StoreError::Failed(_)))),
+            "{} accepted a snapshot of {}",
+            target.name,
+            source.name
+        );
         assert_eq!((to.hash(), to.applied(), dump(target.engine.as_ref())), before, "{}", target.name);
         to.apply(&batch(8, &[put("new", "state")])).unwrap();
     }
@@ -163,7 +170,7 @@ fn a_damaged_snapshot_is_rejected_and_changes_nothing() {
         let refuse = |change: &dyn Fn(&mut SnapshotManifest)| {
             let mut manifest = snapshot.manifest().clone();
             change(&mut manifest);
-            assert!(send(&snapshot, &to, &manifest).is_err(), "{}", target.name);
+            assert!(matches!(send(&snapshot, &to, &manifest), Err(StoreError::Failed(_))), "{}", target.name);
             assert_eq!((to.hash(), to.applied(), dump(target.engine.as_ref())), before, "{}", target.name);
         };
         refuse(&|manifest| manifest.files[0].sha256[3] ^= 1);
@@ -242,6 +249,6 @@ fn the_checkpoint_of_a_log_cannot_be_installed_as_a_state() {
     let to = StateMachine::open(Arc::clone(&target.engine)).unwrap();
     to.apply(&batch(1, &[put("a", "1")])).unwrap();
     let refused = engines::copy(log.engine.as_ref(), target.engine.as_ref(), &mut |_| Ok(()));
-    assert!(refused.is_err(), "the key spaces differ");
+    assert!(matches!(refused, Err(EngineError::Corruption(_) | EngineError::Io { .. })), "the key spaces differ");
     assert_eq!(to.range(&RangeRequest::new(KeyRange::all())).unwrap().count, 1);
 }

@@ -92,7 +92,7 @@ impl StateHashes {
         Ok(response.map_err(|status| ConsensusError::Unreachable(status.to_string()))?.into_inner().into())
     }
 
-    /// The hashes of those of `others` that answer in time.
+    /// The hashes of the members in `others` that respond in time.
     pub async fn fetch_all(&self, others: &BTreeMap<MemberId, Member>, revisions: &[Revision]) -> BTreeMap<MemberId, HashReport> {
         let fetching = others.iter().map(|(id, member)| async move {
             let fetched = tokio::time::timeout(RESPONSE_TIMEOUT, self.fetch(Addressee::new(*id, member), revisions)).await;

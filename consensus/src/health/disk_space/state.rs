@@ -18,7 +18,7 @@ use crate::{
 
 /// The space on this member's disks and, while it leads, the policy for the whole group.
 pub struct DiskSpace {
-    /// Those of the log and of the state.
+    /// The engines of the log and of the state.
     engines: [Arc<dyn Engine>; 2],
     writer: Arc<WriterState>,
     policy: AtomicU8,

@@ -67,7 +67,7 @@ const MAX_PING_INTERVAL: Duration = Duration::from_secs(5);
 /// `hyper` cannot change its ping timeout later. This one is so long that [`PingMonitor`] ends a connection first.
 const FIXED_PING_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A client for `masters` (`host:port`), in order of preference. Its connections run on the caller's runtime, also if a task of
+/// A client for `masters` (`host:port`), in order of preference. Its connections run on the caller's runtime, even if a task of
 /// another one needs them first.
 pub fn connect(masters: Vec<String>, tls: ClientConfig) -> anyhow::Result<kube::Client> {
     connect_to(Masters::new(masters), tls)

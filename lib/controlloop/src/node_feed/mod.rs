@@ -1,7 +1,7 @@
 //! Fills the informers that every node has from one stream, instead of a watch for each kind (`api/server/src/node_feed/`).
 
 mod reader;
-mod target;
+mod sink;
 #[cfg(test)]
 mod tests;
 
@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use trireme_transport::node_feed::{Frame, Row};
 
 pub use self::reader::{FeedReader, Refused};
-use self::target::FeedSink;
+use self::sink::FeedSink;
 use crate::{
     informer::{Informer, Watched},
     retry::Retry,
@@ -79,10 +79,17 @@ impl NodeFeed {
 
     fn on_frame(&mut self, frame: Frame) -> io::Result<()> {
         match frame {
-            Frame::Restart => (self.revision, self.incomplete) = (0, Some(BTreeMap::new())),
+            Frame::Restart => {
+                self.revision = 0;
+                self.incomplete = Some(BTreeMap::new());
+            }
             Frame::Batch(batch) => {
                 let seen = self.revision;
-                batch.rows()?.into_iter().filter(|row| row.revision > seen).for_each(|row| self.on_row(row));
+                for row in batch.rows()? {
+                    if row.revision > seen {
+                        self.on_row(row);
+                    }
+                }
                 self.revision = batch.revision;
             }
             Frame::Complete(revision) => {

@@ -251,7 +251,9 @@ impl FakeApi {
         let query = parts.uri.query().unwrap_or_default().to_owned();
         if parts.method == Method::GET {
             self.state.lock().reads.push(path.clone());
-        } else if let Some(permits) = self.write_permits.as_ref().filter(|_| !path.contains("/events")) {
+        } else if let Some(permits) = &self.write_permits
+            && !path.contains("/events")
+        {
             permits.acquire().await.unwrap().forget();
         }
         if self.state.lock().is_down {
@@ -313,7 +315,7 @@ impl FakeApi {
             let next = {
                 let state = self.state.lock();
                 let is_stalled = state.stalled.contains(&resource.plural);
-                state.store.history.iter().find(matches).filter(|_| !is_stalled).cloned()
+                if is_stalled { None } else { state.store.history.iter().find(matches).cloned() }
             };
             if let Some(next) = next {
                 return next;

@@ -20,7 +20,7 @@ pub enum VolumeWrite {
 
 impl VolumeWrite {
     /// # Errors
-    /// Those of the request.
+    /// The errors of the API request.
     pub async fn send(&self, client: &Client) -> Result<(), kube::Error> {
         let claims = |claim: &Claim| Api::<Claim>::namespaced(client.clone(), namespace(&claim.metadata));
         let volumes = Api::<Volume>::all(client.clone());

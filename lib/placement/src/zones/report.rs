@@ -7,7 +7,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use serde::{Deserialize, Serialize};
 use trireme_controlloop::meta::annotation;
 
-/// Every node that probes has it, also if all is well.
+/// Every node that probes has it, even if all is well.
 pub const REPORT_ANNOTATION: &str = "trireme.io/probes";
 /// Twice what a node with the longest names and the most zones writes.
 const MAX_REPORT_BYTES: usize = 144 * 1024;

@@ -109,7 +109,7 @@ mod tests {
         let other = tempfile::tempdir().unwrap();
         let other = CertificateAuthority::open(other.path(), now).unwrap();
         assert!(!read.is_signed_by(&Certificate::parse(other.certificate()).unwrap()), "another CA with the same name");
-        assert!(Certificate::parse("nothing").is_err());
+        assert_eq!(Certificate::parse("nothing").err().unwrap().to_string(), "it contains no certificate");
     }
 
     #[test]

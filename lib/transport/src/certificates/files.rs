@@ -201,25 +201,37 @@ pub fn partial(path: &Path) -> PathBuf {
 /// As [`write_private`], for several files in one directory. When all new files are complete, they replace the old ones in this
 /// order. File systems keep the order after a crash.
 fn replace(files: &[(&Path, &[u8])]) -> Result<()> {
-    let each = |step: &dyn Fn(&Path, &[u8]) -> std::io::Result<()>| {
-        let mut files = files.iter();
-        files.try_for_each(|(path, content)| step(path, content).with_context(|| format!("cannot write {}", path.display())))
-    };
-    each(&|path, content| {
-        let partial = partial(path);
-        match fs::remove_file(&partial) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&partial)?;
-        file.write_all(content)?;
-        file.sync_all()
-    })?;
-    each(&|path, _| fs::rename(partial(path), path))?;
-    each(&|path, _| {
-        let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
-        File::open(dir.unwrap_or(Path::new(".")))?.sync_all()
-    })
+    for (path, content) in files {
+        write_partial(path, content).with_context(|| cannot_write(path))?;
+    }
+    for (path, _) in files {
+        fs::rename(partial(path), path).with_context(|| cannot_write(path))?;
+    }
+    for (path, _) in files {
+        sync_parent(path).with_context(|| cannot_write(path))?;
+    }
+    Ok(())
+}
+
+fn cannot_write(path: &Path) -> String {
+    format!("cannot write {}", path.display())
+}
+
+fn write_partial(path: &Path, content: &[u8]) -> std::io::Result<()> {
+    let partial = partial(path);
+    if let Err(error) = fs::remove_file(&partial)
+        && error.kind() != std::io::ErrorKind::NotFound
+    {
+        return Err(error);
+    }
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&partial)?;
+    file.write_all(content)?;
+    file.sync_all()
+}
+
+fn sync_parent(path: &Path) -> std::io::Result<()> {
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
+    File::open(dir.unwrap_or(Path::new(".")))?.sync_all()
 }
 
 #[cfg(test)]

@@ -34,8 +34,11 @@ impl SupportedKxGroup for P521 {
 impl ActiveKeyExchange for Exchange {
     fn complete(self: Box<Self>, peer_point: &[u8]) -> Result<SharedSecret, Error> {
         // TLS allows only uncompressed points.
-        let peer = PublicKey::from_sec1_bytes(peer_point).ok().filter(|_| peer_point.len() == self.point.len());
-        let shared = self.secret.diffie_hellman(&peer.ok_or(PeerMisbehaved::InvalidKeyShare)?);
+        if peer_point.len() != self.point.len() {
+            return Err(PeerMisbehaved::InvalidKeyShare.into());
+        }
+        let peer = PublicKey::from_sec1_bytes(peer_point).map_err(|_| PeerMisbehaved::InvalidKeyShare)?;
+        let shared = self.secret.diffie_hellman(&peer);
         Ok(shared.raw_secret_bytes().as_slice().into())
     }
 

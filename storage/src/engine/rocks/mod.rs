@@ -77,8 +77,10 @@ impl Engine for RocksEngine {
 
     fn prepare_checkpoint(&self) -> Result<(), EngineError> {
         self.database.with(|database| {
-            let families = self.database.options().keyspaces().iter().map(|keyspace| family(database, *keyspace));
-            families.into_iter().try_for_each(|family| database.flush_cf(family?).map_err(engine_error))
+            for keyspace in self.database.options().keyspaces() {
+                database.flush_cf(family(database, *keyspace)?).map_err(engine_error)?;
+            }
+            Ok(())
         })
     }
 

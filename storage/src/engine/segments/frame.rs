@@ -6,7 +6,7 @@
 //! change  kind (1 byte) | key space (1 byte) | length | key | length | value, or end of the range
 //! ```
 //!
-//! Numbers have 4 bytes and are big-endian. The body is all that follows the header. Checksums are CRC-32C. That of the header
+//! Numbers have 4 bytes and are big-endian. The body is all that follows the header. Checksums are CRC-32C. The header's checksum
 //! also covers the frame's [`FramePosition`], so a frame is valid nowhere else, for example inside a value.
 //!
 //! A frame is written over zeros, and synced before the next one. So a power cut can tear only the last frame, and what is

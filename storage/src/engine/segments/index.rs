@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     fs::File,
-    ops::{Bound, ControlFlow, Range},
+    ops::{Bound, Range},
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
     sync::OnceLock,
@@ -131,7 +131,11 @@ impl View for Index {
     fn scan(&self, keyspace: Keyspace, span: Span<'_>, visit: &mut Visit<'_>) -> Result<(), EngineError> {
         match keyspace {
             Keyspace::Meta => {
-                let _: ControlFlow<()> = rows_in(&self.meta, span).try_for_each(|(key, value)| visit(key, value));
+                for (key, value) in rows_in(&self.meta, span) {
+                    if visit(key, value).is_break() {
+                        break;
+                    }
+                }
                 Ok(())
             }
             Keyspace::Log => self.scan_log(span, visit),

@@ -47,19 +47,27 @@ impl<K: Watched> FeedSink for Arc<Informer<K>> {
     }
 
     fn replace(&self, rows: &[&Row]) {
-        rows.iter().for_each(|row| self.apply_row(row));
+        for row in rows {
+            self.apply_row(row);
+        }
         let listed: HashSet<ObjectKey> = rows.iter().map(|row| key_of(row)).collect();
-        let known = self.list().into_iter().map(|object| ObjectKey::of(&*object));
-        known.filter(|key| !listed.contains(key)).for_each(|key| remove(self, key));
+        for object in self.list() {
+            let key = ObjectKey::of(&*object);
+            if !listed.contains(&key) {
+                remove(self, key);
+            }
+        }
         self.apply(Update::Listed);
     }
 
     fn watch(&self, client: Client, seed: u64) -> BoxFuture<'_, ()> {
         let known = self.list().into_iter().map(|object| (ObjectKey::of(&*object), uid(object.meta()).to_owned())).collect();
         let updates = follow_known(Api::all(client), known, Retry::new(&K::kind(&()), seed));
-        Box::pin(updates.for_each(|update| {
-            self.apply(update);
-            std::future::ready(())
-        }))
+        Box::pin(async move {
+            let mut updates = std::pin::pin!(updates);
+            while let Some(update) = updates.next().await {
+                self.apply(update);
+            }
+        })
     }
 }
