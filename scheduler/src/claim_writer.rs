@@ -44,7 +44,8 @@ pub fn may_be_applied(error: &kube::Error) -> bool {
     }
 }
 
-fn is_temporary(error: &kube::Error) -> bool {
+/// Whether the same request may succeed later. Such an error says nothing about the outcome of an earlier attempt.
+pub fn is_temporary(error: &kube::Error) -> bool {
     !matches!(error, kube::Error::Api(status) if status.code < 500 && status.code != 429)
 }
 

@@ -16,7 +16,7 @@ use trireme_placement::volumes::VolumeWrite;
 use trireme_primitives::clock::Clock;
 
 use crate::{
-    claim_writer::{ClaimWriter, RETRY_DELAY, may_be_applied},
+    claim_writer::{ClaimWriter, RETRY_DELAY, is_temporary, may_be_applied},
     config::SchedulerConfig,
     pod::PodInfo,
     preemption::PreemptionPlan,
@@ -62,7 +62,8 @@ impl ApiWriter {
     /// Binds the pod and records an event.
     ///
     /// A binding without a response may still take effect, and must not be forgotten: the node would get more pods than fit. So
-    /// it is sent again until the API server responds.
+    /// it is sent again until the API server accepts it or refuses it for good. A temporary error (5xx or 429) does not end these
+    /// retries, because the earlier attempt may still commit.
     ///
     /// # Errors
     /// Only if the pod is certainly not bound. A lost event is not an error.
@@ -83,7 +84,7 @@ impl ApiWriter {
                 Ok(_) => break,
                 // An earlier attempt was applied, or another client has bound the pod. The watch delivers the result.
                 Err(kube::Error::Api(status)) if may_be_bound && status.code == 409 => return Ok(()),
-                Err(error) if may_be_applied(&error) => {
+                Err(error) if may_be_applied(&error) || (may_be_bound && is_temporary(&error)) => {
                     tracing::warn!(pod = pod.full_name(), %node, %error, "no response to a binding; retrying");
                     may_be_bound = true;
                     tokio::time::sleep(RETRY_DELAY).await;

@@ -106,6 +106,22 @@ async fn a_pod_keeps_its_resources_until_the_result_of_its_binding_is_known() {
 }
 
 #[tokio::test]
+async fn a_pod_keeps_its_resources_if_a_temporary_error_follows_a_binding_with_an_unknown_outcome() {
+    for code in [503, 429] {
+        let api = FakeApi::default();
+        api.fail(Method::POST, "/first/binding", 504, 1);
+        // If the scheduler freed the node after these errors, `second` would take it during the back-offs of `first`.
+        api.fail(Method::POST, "/first/binding", code, 5);
+        api.put(node("{name: only}"));
+        api.put(pods("{name: first, priority: 1, requests: {cpu: 3}}").remove(0));
+        api.put(pods("{name: second, requests: {cpu: 3}}").remove(0));
+        with_scheduler(&api, api.until("a pod is bound", |api| bound_pods(api) > 0)).await;
+        assert_eq!(api.get("pods", "second").unwrap()["spec"]["nodeName"], Value::Null, "after a {code}");
+        assert_eq!(api.get("pods", "first").unwrap()["spec"]["nodeName"], "only", "after a {code}");
+    }
+}
+
+#[tokio::test]
 async fn an_unschedulable_pod_gets_a_reason_and_is_bound_once_a_node_fits() {
     let api = FakeApi::default();
     for mut pod in pods("{name: big, requests: {cpu: 8}}") {
