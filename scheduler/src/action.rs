@@ -33,7 +33,7 @@ pub const SCHEDULER_ERROR: &str = "SchedulerError";
 pub enum ObjectUpdate {
     Node(Update<core::Node>),
     Pod(Update<core::Pod>),
-    Claim(Update<Claim>),
+    Pvc(Update<Claim>),
     Volume(Update<Volume>),
     StorageClass(Update<StorageClass>),
     Budget(Update<DisruptionBudget>),
@@ -60,7 +60,8 @@ pub(crate) fn split_update<K: Resource>(update: Update<K>) -> Option<(ObjectKey,
 }
 
 impl ObjectUpdate {
-    /// The ends of the lists that pods with devices or CSI volumes wait for, and then those without which no pod is scheduled.
+    /// The end of the first list of each kind. The kinds that only pods with devices or CSI volumes need come first, followed by
+    /// the kinds without which no pod is scheduled.
     pub fn first_lists() -> [Self; 13] {
         [
             Self::CsiDriver(Update::Listed),
@@ -72,7 +73,7 @@ impl ObjectUpdate {
             Self::ResourceClaim(Update::Listed),
             Self::Node(Update::Listed),
             Self::Pod(Update::Listed),
-            Self::Claim(Update::Listed),
+            Self::Pvc(Update::Listed),
             Self::Volume(Update::Listed),
             Self::Namespace(Update::Listed),
             Self::Service(Update::Listed),
@@ -87,28 +88,28 @@ pub enum Action {
         pod: Arc<PodInfo>,
         node: Arc<str>,
     },
-    /// Reserve volumes, or ask for new ones. `Bind` follows once the pod's claims are bound.
+    /// Reserve volumes, or ask for new ones. `Bind` follows once the pod's PVCs are bound.
     BindVolumes {
         pod: Arc<PodInfo>,
         writes: Vec<VolumeWrite>,
     },
     /// Allocate the pod's ResourceClaims, and reserve them for it. The core must get the result.
-    ReserveClaims {
+    ReserveResourceClaims {
         pod: Arc<PodInfo>,
         node: Arc<str>,
         writes: Vec<ClaimWrite>,
     },
     /// Take ResourceClaims away from a pod without a node. The core must learn when that has ended.
-    ReleaseClaims {
+    ReleaseResourceClaims {
         pod: Arc<PodInfo>,
         claims: Vec<ClaimRelease>,
     },
-    /// Report that the binding of the pod's volumes or devices is slow or has failed.
-    ReportBinding {
+    /// Record a `FailedScheduling` warning: the binding of the pod's volumes or devices is slow or has failed.
+    WarnBindingProblem {
         pod: Arc<PodInfo>,
         message: String,
     },
-    /// Report that no node fits the pod, and preempt other pods if that helps.
+    /// Report that no node fits the pod. If there is a preemption plan, also nominate the pod and delete the victims.
     ReportUnschedulable {
         pod: Arc<PodInfo>,
         message: String,
@@ -121,6 +122,13 @@ pub enum Action {
     /// Report that enough pods of a PodGroup have nodes, or why not.
     ReportGroup {
         group: ObjectKey,
-        result: Result<(), String>,
+        condition: GroupCondition,
     },
+}
+
+/// The condition `PodGroupScheduled` of a PodGroup.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum GroupCondition {
+    Scheduled,
+    Unschedulable { message: String },
 }

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use trireme_controlloop::{
     ObjectKey,
-    error::{is_conflict, is_not_found, message},
+    error::{is_conflict, is_not_found},
     meta::uid,
 };
 use trireme_primitives::clock::Clock;
@@ -24,7 +24,8 @@ use trireme_primitives::clock::Clock;
 use crate::{
     devices::{
         claims::version,
-        writes::{ClaimRelease, ClaimRequest, ClaimWrite, Outcome, ReleaseCause},
+        error::ResourceClaimError,
+        writes::{ClaimOutcome, ClaimRelease, ClaimRequest, ClaimWrite, ReleaseCause},
     },
     pod::PodInfo,
 };
@@ -54,7 +55,7 @@ pub fn is_temporary(error: &kube::Error) -> bool {
 pub struct ClaimWriter {
     client: Client,
     clock: Arc<dyn Clock>,
-    /// The pods of a shared claim take turns. Otherwise each write would make those of all others conflict.
+    /// Serializes the writes for the pods that share a claim. Otherwise each write would make all the others conflict.
     locks: Arc<[Mutex<()>]>,
 }
 
@@ -64,8 +65,8 @@ impl ClaimWriter {
     }
 
     /// Returns the outcome of each write, and why the pod cannot be bound.
-    pub async fn reserve(&self, pod: &PodInfo, writes: &[ClaimWrite]) -> (Vec<Outcome>, Result<(), String>) {
-        let mut outcomes = vec![Outcome::Untouched; writes.len()];
+    pub async fn reserve(&self, pod: &PodInfo, writes: &[ClaimWrite]) -> (Vec<ClaimOutcome>, Result<(), ResourceClaimError>) {
+        let mut outcomes = vec![ClaimOutcome::Untouched; writes.len()];
         for (position, write) in writes.iter().enumerate() {
             let mut change = self.change(write.key());
             let result = self.reserve_one(&mut change, pod, write).await;
@@ -77,36 +78,44 @@ impl ClaimWriter {
         (outcomes, Ok(()))
     }
 
-    async fn reserve_one(&self, change: &mut ClaimChange<'_>, pod: &PodInfo, write: &ClaimWrite) -> Result<(), String> {
+    async fn reserve_one(
+        &self,
+        change: &mut ClaimChange<'_>,
+        pod: &PodInfo,
+        write: &ClaimWrite,
+    ) -> Result<(), ResourceClaimError> {
         let key = write.key();
         let is_extended = write.claim.metadata.uid.is_none();
         let known = if is_extended {
             let created = change.api.create(&PostParams::default(), &write.claim).await;
-            created.map_err(|error| format!("create claim for extended resources {key}: {}", message(&error)))?
+            created.map_err(|error| ResourceClaimError::Create { claim: key.clone(), cause: Box::new(error) })?
         } else {
             (*write.claim).clone()
         };
-        let deleted = || format!("claim {key} got deleted in the meantime");
         let claim_uid = known.metadata.uid.clone();
         let plan = |current: &ResourceClaim| {
-            if current.metadata.uid == claim_uid { write.next_step(current, pod, self.clock.now()) } else { Err(deleted()) }
+            if current.metadata.uid == claim_uid {
+                write.next_request(current, pod, self.clock.now())
+            } else {
+                Err(ResourceClaimError::Deleted(write.key()))
+            }
         };
         if !change.run(Some(known), plan).await? {
-            return Err(deleted());
+            return Err(ResourceClaimError::Deleted(write.key()));
         }
         if is_extended {
             let status = json!({ "resourceClaimName": key.name, "requestMappings": write.mappings });
             let patched = self.set_extended_status(pod, status).await;
-            patched
-                .map_err(|error| format!("update pod {} ExtendedResourceClaimStatus: {}", pod.full_name(), message(&error)))?;
+            patched.map_err(|error| ResourceClaimError::UpdatePodStatus { pod: pod.full_name(), cause: Box::new(error) })?;
         }
         Ok(())
     }
 
     /// # Errors
     /// The first failure. The claims then stay reserved, and the pod's next attempt or the claims' controller deals with them.
-    pub async fn release(&self, pod: &PodInfo, claims: &[ClaimRelease]) -> Result<(), String> {
-        let found = self.pods(pod).get_opt(&pod.name).await.map_err(|error| message(&error))?;
+    pub async fn release(&self, pod: &PodInfo, claims: &[ClaimRelease]) -> Result<(), ResourceClaimError> {
+        let found =
+            self.pods(pod).get_opt(&pod.name).await.map_err(|error| ResourceClaimError::ReleaseFromPod(Box::new(error)))?;
         let found = found.filter(|found| uid(&found.metadata) == &*pod.uid);
         // Another client has bound it, which is why the scheduler's binding has failed.
         if found.iter().filter_map(|found| found.spec.as_ref()?.node_name.as_ref()).any(|node| !node.is_empty()) {
@@ -114,10 +123,12 @@ impl ClaimWriter {
         }
         let names_claim = found.and_then(|found| found.status?.extended_resource_claim_status).is_some();
         if names_claim && claims.iter().any(|claim| claim.cause == ReleaseCause::Extended) {
-            self.set_extended_status(pod, Value::Null).await.map_err(|error| message(&error))?;
+            self.set_extended_status(pod, Value::Null)
+                .await
+                .map_err(|error| ResourceClaimError::ReleaseFromPod(Box::new(error)))?;
         }
         for claim in claims {
-            self.change(claim.key.clone()).run(None, |current| Ok(claim.next_step(current, pod))).await?;
+            self.change(claim.key.clone()).run(None, |current| Ok(claim.next_request(current, pod))).await?;
         }
         Ok(())
     }
@@ -134,7 +145,7 @@ impl ClaimWriter {
     fn change(&self, key: ObjectKey) -> ClaimChange<'_> {
         let lock = &self.locks[BuildHasherDefault::<DefaultHasher>::default().hash_one(&key) as usize % LOCKS];
         let api = Api::namespaced(self.client.clone(), &key.namespace);
-        ClaimChange { api, key, lock, is_in_doubt: false, outcome: Outcome::Untouched }
+        ClaimChange { api, key, lock, is_in_doubt: false, outcome: ClaimOutcome::Untouched }
     }
 }
 
@@ -145,56 +156,62 @@ struct ClaimChange<'a> {
     lock: &'a Mutex<()>,
     /// Whether a request got no response, and the claim has not been seen since. The change must not end before that.
     is_in_doubt: bool,
-    outcome: Outcome,
+    outcome: ClaimOutcome,
 }
 
 impl ClaimChange<'_> {
-    /// Does the steps of `plan`. `cached` saves the first read if it is current. Returns whether the claim still exists.
+    /// Sends the requests that `plan` derives from the claim's current state until it returns `Done`, and reads the claim again
+    /// after each conflict. `cached` saves the first read if it is current. Returns whether the claim still exists.
+    ///
+    /// After a request with an unknown outcome, this does not return before it has seen the claim again.
     async fn run(
         &mut self,
         cached: Option<ResourceClaim>,
-        plan: impl Fn(&ResourceClaim) -> Result<ClaimRequest, String>,
-    ) -> Result<bool, String> {
-        let _turn = self.lock.lock().await;
-        let first = cached.and_then(|cached| plan(&cached).ok()).filter(|step| !matches!(step, ClaimRequest::Done));
-        let mut step = match first {
-            Some(step) => step,
+        plan: impl Fn(&ResourceClaim) -> Result<ClaimRequest, ResourceClaimError>,
+    ) -> Result<bool, ResourceClaimError> {
+        let _guard = self.lock.lock().await;
+        let first = cached.and_then(|cached| plan(&cached).ok()).filter(|request| !matches!(request, ClaimRequest::Done));
+        let mut request = match first {
+            Some(request) => request,
             None => match self.read().await? {
                 Some(current) => plan(&current)?,
                 None => return Ok(false),
             },
         };
         for _ in 0..MAX_ROUNDS {
-            if matches!(step, ClaimRequest::Done) {
+            if matches!(request, ClaimRequest::Done) {
                 return Ok(true);
             }
-            let (current, refusal) = match self.send(&step).await {
+            // A refusal that follows an unknown outcome is an error only if the earlier attempt turns out not to be applied.
+            let (current, refusal) = match self.send(&request).await {
                 Ok(current) => (current, None),
                 Err(error) if is_conflict(&error) || is_not_found(&error) => (self.read().await?, None),
                 Err(error) if self.is_in_doubt => (self.read().await?, Some(error)),
-                Err(error) => return Err(self.describe(&error)),
+                Err(error) => return Err(self.update_error(error)),
             };
             let Some(current) = current else { return Ok(false) };
-            step = plan(&current)?;
-            if let Some(error) = refusal.filter(|_| !matches!(step, ClaimRequest::Done)) {
-                return Err(self.describe(&error));
+            request = plan(&current)?;
+            if let Some(error) = refusal
+                && !matches!(request, ClaimRequest::Done)
+            {
+                return Err(self.update_error(error));
             }
         }
-        Err(format!("update claim {}: it keeps changing", self.key))
+        Err(ResourceClaimError::TooManyConflicts(self.key.clone()))
     }
 
-    fn describe(&self, error: &kube::Error) -> String {
-        format!("update claim {}: {}", self.key, message(error))
+    fn update_error(&self, error: kube::Error) -> ResourceClaimError {
+        ResourceClaimError::Update { claim: self.key.clone(), cause: Box::new(error) }
     }
 
     fn note(&mut self, current: Option<&ResourceClaim>) {
         self.is_in_doubt = false;
         if let Some(current) = current {
-            self.outcome = Outcome::Seen { uid: uid(&current.metadata).to_owned(), version: version(current) };
+            self.outcome = ClaimOutcome::Seen { uid: uid(&current.metadata).to_owned(), version: version(current) };
         }
     }
 
-    async fn read(&mut self) -> Result<Option<ResourceClaim>, String> {
+    async fn read(&mut self) -> Result<Option<ResourceClaim>, ResourceClaimError> {
         loop {
             match self.api.get_opt(&self.key.name).await {
                 Ok(current) => {
@@ -202,17 +219,17 @@ impl ClaimChange<'_> {
                     return Ok(current);
                 }
                 Err(_) if self.is_in_doubt => tokio::time::sleep(RETRY_DELAY).await,
-                Err(error) => return Err(self.describe(&error)),
+                Err(error) => return Err(self.update_error(error)),
             }
         }
     }
 
     /// A request without a response is sent again until the API server accepts or refuses it.
-    async fn send(&mut self, step: &ClaimRequest) -> Result<Option<ResourceClaim>, kube::Error> {
+    async fn send(&mut self, request: &ClaimRequest) -> Result<Option<ResourceClaim>, kube::Error> {
         let parameters = PostParams::default();
         loop {
             let name = &self.key.name;
-            let result = match step {
+            let result = match request {
                 ClaimRequest::Update(claim) => self.api.replace(name, &parameters, claim).await.map(Some),
                 ClaimRequest::UpdateStatus(claim) => self.api.replace_status(name, &parameters, claim).await.map(Some),
                 ClaimRequest::Delete(claim) => {

@@ -16,7 +16,7 @@ use crate::{
     budgets::Budgets,
     constraints::Namespaces,
     devices::view::DeviceView,
-    journal::{Change, Journal},
+    journal::{Journal, NodeChange},
     node::{NodeIndex, NodeSpec, NodeState},
     pod::PodInfo,
     pod_index::{ClassIndex, ControllerIndex, GroupIndex, TermIndex},
@@ -75,7 +75,7 @@ impl Cluster {
         match &old {
             Some(old) if *old == spec => {}
             // These change for a whole zone when it is lost or returns, just when many pods wait.
-            Some(old) if old.differs_only_in_taints(&spec) => self.journal.record(index, Change::Taints),
+            Some(old) if old.differs_only_in_taints(&spec) => self.journal.record(index, NodeChange::Taints),
             _ => self.on_nodes_changed(),
         }
         self.node_count += usize::from(old.is_none());
@@ -131,8 +131,9 @@ impl Cluster {
     }
 
     fn drop_slot_if_unused(&mut self, index: NodeIndex) {
-        let unused = |node: &NodeState| node.spec.is_none() && node.pods.is_empty() && node.nominated.is_empty();
-        if let Some(node) = self.slots[index].take_if(|node| unused(node)) {
+        if let Some(node) =
+            self.slots[index].take_if(|node| node.spec.is_none() && node.pods.is_empty() && node.nominated.is_empty())
+        {
             self.by_name.remove(&node.name);
             self.free.push(index);
         }
@@ -144,7 +145,7 @@ impl Cluster {
         self.nominate(pod, None);
         let index = self.slot_for(node);
         self.assign_at(pod, index);
-        self.journal.record(index, Change::Assigned(Arc::clone(pod)));
+        self.journal.record(index, NodeChange::Assigned(Arc::clone(pod)));
     }
 
     /// Undoes [`Self::unassign`]. The journal records neither.
@@ -162,10 +163,10 @@ impl Cluster {
 
     /// Removes a pod from its node. Returns both.
     pub fn remove_pod(&mut self, uid: &str) -> Option<(Arc<PodInfo>, NodeIndex)> {
-        let removed = self.unassign(uid)?;
-        self.journal.record(removed.1, Change::Unassigned(Arc::clone(&removed.0)));
-        self.drop_slot_if_unused(removed.1);
-        Some(removed)
+        let (pod, index) = self.unassign(uid)?;
+        self.journal.record(index, NodeChange::Unassigned(Arc::clone(&pod)));
+        self.drop_slot_if_unused(index);
+        Some((pod, index))
     }
 
     /// As [`Self::remove_pod`], but keeps the node's slot, so that [`Self::assign_at`] can undo it.
@@ -191,7 +192,7 @@ impl Cluster {
             if let Some(state) = self.slots[index].as_mut() {
                 state.nominated.retain(|other| other.uid != pod.uid);
             }
-            self.journal.record(index, Change::Nominations);
+            self.journal.record(index, NodeChange::Nominations);
             self.drop_slot_if_unused(index);
         }
         if let Some(name) = node {
@@ -199,7 +200,7 @@ impl Cluster {
             if let Some(state) = self.slots[index].as_mut() {
                 state.nominated.push(Arc::clone(pod));
                 self.nominated.insert(Arc::clone(&pod.uid), index);
-                self.journal.record(index, Change::Nominations);
+                self.journal.record(index, NodeChange::Nominations);
             }
         }
     }
@@ -217,7 +218,9 @@ impl Cluster {
         let node = self.by_name.get(node).and_then(|index| self.slots[*index].as_ref());
         let nominated = node.into_iter().flat_map(|node| &node.nominated);
         let lower: Vec<Arc<PodInfo>> = nominated.filter(|pod| pod.priority < priority).cloned().collect();
-        lower.iter().for_each(|pod| self.nominate(pod, None));
+        for pod in &lower {
+            self.nominate(pod, None);
+        }
         lower
     }
 
@@ -235,7 +238,7 @@ impl Cluster {
         let mut nodes = std::mem::take(&mut self.devices.inventory.changed_nodes);
         nodes.dedup();
         for index in nodes.iter().filter_map(|node| self.by_name.get(node)) {
-            self.journal.record(*index, Change::Devices);
+            self.journal.record(*index, NodeChange::Devices);
         }
         result
     }
@@ -258,7 +261,7 @@ impl Cluster {
 
     pub fn remove_namespace(&mut self, name: &str) {
         self.namespaces.remove(name);
-        // Affinity terms may now select its pods, or no longer. That includes removed pods that a reader still counts.
+        // This can change which affinity terms select the namespace's pods, including removed pods that a reader still counts.
         if self.classes.has_namespace(name) || self.journal.has_removal_in(name) {
             self.journal.interrupt();
         }
@@ -310,9 +313,11 @@ impl Cluster {
             nodes.sort_unstable();
         }
         let longest = zones.values().map(Vec::len).max().unwrap_or(0);
-        let one_per_zone =
-            |at: usize| zones.values().filter_map(move |nodes| nodes.get(at).map(|(_, index)| *index)).collect::<Vec<_>>();
-        self.order = (0..longest).flat_map(one_per_zone).collect();
+        self.order.clear();
+        for position in 0..longest {
+            let one_per_zone = zones.values().filter_map(|nodes| nodes.get(position));
+            self.order.extend(one_per_zone.map(|(_, index)| *index));
+        }
     }
 
     pub fn nodes_in_order(&self) -> &[NodeIndex] {

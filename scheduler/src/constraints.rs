@@ -26,6 +26,16 @@ pub enum InclusionPolicy {
     Ignore,
 }
 
+impl InclusionPolicy {
+    fn parse_or(text: Option<&str>, default: Self) -> Self {
+        match text {
+            Some("Honor") => Self::Honor,
+            Some("Ignore") => Self::Ignore,
+            _ => default,
+        }
+    }
+}
+
 /// One of `topologySpreadConstraints`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SpreadConstraint {
@@ -43,11 +53,7 @@ impl SpreadConstraint {
         let keyed = constraint.match_label_keys.iter().flatten().filter_map(|key| {
             Some(Requirement { key: key.clone(), operator: Operator::In, values: vec![labels.get(key)?.clone()] })
         });
-        let policy = |text: &Option<String>, default| match text.as_deref() {
-            Some("Honor") => InclusionPolicy::Honor,
-            Some("Ignore") => InclusionPolicy::Ignore,
-            _ => default,
-        };
+
         Self {
             topology_key: constraint.topology_key.as_str().into(),
             max_skew: i64::from(constraint.max_skew),
@@ -57,8 +63,8 @@ impl SpreadConstraint {
                 _ => WhenUnsatisfiable::DoNotSchedule,
             },
             selector: selector_with(constraint.label_selector.as_ref(), keyed.collect()),
-            node_affinity: policy(&constraint.node_affinity_policy, InclusionPolicy::Honor),
-            node_taints: policy(&constraint.node_taints_policy, InclusionPolicy::Ignore),
+            node_affinity: InclusionPolicy::parse_or(constraint.node_affinity_policy.as_deref(), InclusionPolicy::Honor),
+            node_taints: InclusionPolicy::parse_or(constraint.node_taints_policy.as_deref(), InclusionPolicy::Ignore),
         }
     }
 }

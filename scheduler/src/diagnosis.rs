@@ -8,9 +8,11 @@ use std::{
 use trireme_controlloop::ObjectKey;
 
 use crate::{
-    devices::demand::Obstacle,
+    devices::demand::DeviceObstacle,
     node::NodeIndex,
+    preemption::PreemptionError,
     rejection::{Plugin, Rejection, RejectionCode},
+    volumes::error::PvcError,
 };
 
 /// For how many nodes each reason applies.
@@ -54,7 +56,7 @@ pub struct Diagnosis {
     /// Nodes that may fit once other pods are preempted. Empty for a pod with a ranking, which knows them itself.
     pub preemptible: Vec<NodeIndex>,
     /// Set if the pod's ResourceClaims rule out all nodes.
-    pub device_obstacle: Option<Box<Obstacle>>,
+    pub device_obstacle: Option<Box<DeviceObstacle>>,
     /// An allocated claim that keeps the pod from a node, and that no other pod uses.
     pub claim_to_deallocate: Option<Box<ObjectKey>>,
 }
@@ -64,19 +66,19 @@ impl Diagnosis {
         Self { nodes, ..Self::default() }
     }
 
-    pub fn of_claims(nodes: usize, obstacle: &str) -> Self {
-        Self { claim_obstacle: Some(obstacle.to_owned()), plugins: [Plugin::VolumeBinding].into(), ..Self::new(nodes) }
+    pub fn of_volumes(nodes: usize, obstacle: &PvcError) -> Self {
+        Self { claim_obstacle: Some(obstacle.to_string()), plugins: [Plugin::VolumeBinding].into(), ..Self::new(nodes) }
     }
 
     /// `plugin` says which events may help.
-    pub fn of_devices(nodes: usize, obstacle: Obstacle, plugin: Plugin) -> Self {
+    pub fn of_devices(nodes: usize, obstacle: DeviceObstacle, plugin: Plugin) -> Self {
         let claim_obstacle = Some(obstacle.message().to_owned());
         Self { claim_obstacle, device_obstacle: Some(obstacle.into()), plugins: [plugin].into(), ..Self::new(nodes) }
     }
 
     /// Whether the pod has a mistake that more nodes would not help with.
     pub fn is_error(&self) -> bool {
-        matches!(self.device_obstacle.as_deref(), Some(Obstacle::Error(_)))
+        matches!(self.device_obstacle.as_deref(), Some(DeviceObstacle::Error(_)))
     }
 
     pub fn add_rejection(&mut self, node: NodeIndex, rejection: &Rejection) {
@@ -88,7 +90,9 @@ impl Diagnosis {
 
     pub fn add_rejections(&mut self, rejection: &Rejection, nodes: usize) {
         self.plugins.insert(rejection.plugin);
-        rejection.reasons.iter().for_each(|reason| self.reasons.add(reason.clone(), nodes));
+        for reason in &rejection.reasons {
+            self.reasons.add(reason.clone(), nodes);
+        }
     }
 
     /// Adds `count` nodes that were skipped, because the pod's node affinity names the only nodes that can match.
@@ -100,11 +104,11 @@ impl Diagnosis {
     }
 
     /// The message for the pod's event and status. `preemption` says why preemption does not help.
-    pub fn message(&self, preemption: Option<&str>) -> String {
+    pub fn message(&self, preemption: Option<&PreemptionError>) -> String {
         if self.nodes == 0 {
             return "no nodes available to schedule pods".to_owned();
         }
-        if let Some(Obstacle::Error(why)) = self.device_obstacle.as_deref() {
+        if let Some(DeviceObstacle::Error(why)) = self.device_obstacle.as_deref() {
             return format!("running \"DynamicResources\" filter plugin: {why}");
         }
         let filtering = match &self.claim_obstacle {
@@ -113,10 +117,10 @@ impl Diagnosis {
         };
         match preemption {
             _ if self.claim_to_deallocate.is_some() => format!("{filtering} deallocation of ResourceClaim completed"),
-            Some(text) if self.plugins.contains(&Plugin::DynamicResources) => {
-                format!("{filtering} still not schedulable, preemption: {text}")
+            Some(why) if self.plugins.contains(&Plugin::DynamicResources) => {
+                format!("{filtering} still not schedulable, preemption: {why}")
             }
-            Some(text) => format!("{filtering} preemption: {text}"),
+            Some(why) => format!("{filtering} preemption: {why}"),
             None => filtering,
         }
     }

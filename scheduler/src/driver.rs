@@ -23,7 +23,8 @@ use crate::{
     config::SchedulerConfig,
     devices::{
         claims::has_binding_conditions,
-        writes::{ClaimRelease, ClaimWrite, Outcome},
+        error::ResourceClaimError,
+        writes::{ClaimOutcome, ClaimRelease, ClaimWrite},
     },
     forecast::{Forecast, Forecasts},
     metrics::{AttemptResult, SchedulerMetrics},
@@ -46,7 +47,7 @@ enum WriteResult {
     BindingFailed(Arc<PodInfo>, Attempts),
     /// Has the writes that were not made, and the reason.
     VolumeWritesFailed(Arc<str>, Vec<VolumeWrite>, String),
-    ClaimsWritten(Arc<str>, Vec<Outcome>, Result<(), String>),
+    ClaimsWritten(Arc<str>, Vec<ClaimOutcome>, Result<(), ResourceClaimError>),
     ClaimsReleased(Arc<str>),
     /// The core need not know the result.
     Done,
@@ -71,7 +72,7 @@ impl Scheduler {
         Self { core, config, updates, forecasts: Forecasts(sender), forecast_requests, start: Instant::now() }
     }
 
-    /// The scheduler answers while it [runs](Self::run).
+    /// The scheduler serves forecasts only while it [runs](Self::run).
     pub fn forecasts(&self) -> Forecasts {
         self.forecasts.clone()
     }
@@ -97,10 +98,10 @@ impl Scheduler {
         metrics: SchedulerMetrics,
         shutdown: CancellationToken,
     ) -> BoxFuture<'static, ()> {
-        Box::pin(self.schedule(client, clock, metrics, shutdown))
+        Box::pin(self.run_driver(client, clock, metrics, shutdown))
     }
 
-    async fn schedule(self, client: Client, clock: Arc<dyn Clock>, metrics: SchedulerMetrics, shutdown: CancellationToken) {
+    async fn run_driver(self, client: Client, clock: Arc<dyn Clock>, metrics: SchedulerMetrics, shutdown: CancellationToken) {
         let Self { core, config, updates, forecast_requests, start, .. } = self;
         let events = RecorderSink::new(Arc::clone(&clock));
         let writer = ApiWriter::new(client.clone(), &events, &config, Arc::clone(&clock));
@@ -124,7 +125,7 @@ fn subscribe_to_all(informers: &Informers, config: &SchedulerConfig) -> BoxStrea
     let mut kinds = vec![
         subscribe(informers, ObjectUpdate::Node),
         informers.subscribe(PodSummary::of).map(ObjectUpdate::Pod).boxed(),
-        subscribe(informers, ObjectUpdate::Claim),
+        subscribe(informers, ObjectUpdate::Pvc),
         subscribe(informers, ObjectUpdate::Volume),
         subscribe(informers, ObjectUpdate::StorageClass),
         subscribe(informers, ObjectUpdate::Budget),
@@ -172,7 +173,7 @@ async fn reserve_claims(writer: ApiWriter, pod: Arc<PodInfo>, node: Arc<str>, wr
 
 async fn release_claims(writer: ApiWriter, pod: Arc<PodInfo>, claims: Vec<ClaimRelease>) -> WriteResult {
     if let Err(error) = writer.claims.release(&pod, &claims).await {
-        tracing::warn!(pod = pod.full_name(), error, "failed to release a pod's resource claims");
+        tracing::warn!(pod = pod.full_name(), error = error.to_string(), "failed to release a pod's resource claims");
     }
     WriteResult::ClaimsReleased(Arc::clone(&pod.uid))
 }
@@ -281,7 +282,7 @@ impl Driver {
 
     fn schedule_pods(&mut self) {
         self.schedule_next_pod();
-        // The first pod may have paid for a new ranking, from which the others gain.
+        // The deadline starts after the first pod, which may have built a ranking that the others reuse.
         let deadline = Instant::now() + MAX_BATCH_DURATION;
         for _ in 1..MAX_PODS_PER_BATCH {
             if !self.can_schedule() || Instant::now() >= deadline {
@@ -315,19 +316,19 @@ impl Driver {
             Action::BindVolumes { pod, writes } => {
                 self.writes.spawn(write_volumes(writer, Arc::clone(&pod.uid), writes));
             }
-            Action::ReserveClaims { pod, node, writes } => {
+            Action::ReserveResourceClaims { pod, node, writes } => {
                 self.writes.spawn(reserve_claims(writer, pod, node, writes));
             }
-            Action::ReleaseClaims { pod, claims } => {
+            Action::ReleaseResourceClaims { pod, claims } => {
                 self.writes.spawn(release_claims(writer, pod, claims));
             }
-            Action::ReportGroup { group, result } => {
+            Action::ReportGroup { group, condition } => {
                 self.writes.spawn(async move {
-                    writer.report_group(&group, result).await;
+                    writer.report_group(&group, condition).await;
                     WriteResult::Done
                 });
             }
-            Action::ReportBinding { pod, message } => writer.record_failure(&pod, message),
+            Action::WarnBindingProblem { pod, message } => writer.record_failure(&pod, message),
             Action::ReportUnschedulable { pod, message, reason, preemption, no_longer_nominated } => {
                 tracing::debug!(pod = pod.full_name(), message, "no node fits");
                 let result = if reason == SCHEDULER_ERROR { AttemptResult::Error } else { AttemptResult::Unschedulable };

@@ -65,9 +65,9 @@ pub struct Forecast {
 
 impl Forecast {
     pub fn new(cluster: Cluster, mut pending: Vec<Arc<PodInfo>>) -> Self {
-        // No new machine helps a pod that names its node, and one that has preempted others has its place.
+        // No new machine helps a pod that names its node, and one that has preempted others has a nominated node.
         pending.retain(|pod| pod.node_affinity.only_names().is_none() && cluster.nominated_node(&pod.uid).is_none());
-        // Large pods first, which leaves the least room unused. Those of one controller follow each other.
+        // Large pods first, which leaves the least room unused. The pods of one controller follow each other.
         pending.sort_by_cached_key(|pod| {
             let size = (pod.requests.cpu_milli, pod.requests.memory_bytes);
             (Reverse(pod.priority), Reverse(size), pod.controller.clone(), Arc::clone(&pod.uid))
@@ -135,7 +135,7 @@ impl Forecast {
         let pods: Vec<Arc<PodInfo>> = uids.iter().filter_map(|uid| self.cluster.assigned_pod(uid).cloned()).collect();
         // Pods that are being bound to it, or that an earlier call has placed here.
         let has_guests =
-            self.pods_on(name).iter().any(|pod| pod.required_node.is_none() && !self.daemons_include(pod) && !pod.terminating);
+            self.pods_on(name).iter().any(|pod| pod.node_name.is_none() && !self.daemons_include(pod) && !pod.terminating);
         if has_guests || pods.iter().any(|pod| self.cluster.budgets.trial()(pod)) {
             return false;
         }
@@ -143,7 +143,7 @@ impl Forecast {
         let mut moved = Vec::new();
         for pod in &pods {
             self.cluster.remove_pod(&pod.uid);
-            let replacement = Arc::new(PodInfo { required_node: None, ..PodInfo::clone(pod) });
+            let replacement = Arc::new(PodInfo { node_name: None, ..PodInfo::clone(pod) });
             let mut open = self.all_nodes();
             let Some(reservation) = self.place(&replacement, &mut open) else { break };
             moved.push(reservation);
@@ -151,9 +151,13 @@ impl Forecast {
         if moved.len() == pods.len() {
             return true;
         }
-        moved.into_iter().for_each(|reservation| reservation.cancel(&mut self.cluster));
+        for reservation in moved {
+            reservation.cancel(&mut self.cluster);
+        }
         self.cluster.set_node(name, spec);
-        pods.iter().for_each(|pod| self.cluster.assign(pod, name));
+        for pod in &pods {
+            self.cluster.assign(pod, name);
+        }
         false
     }
 
@@ -184,7 +188,7 @@ impl Forecast {
     /// Tries the nodes of `open` from the last one. Takes out those that no pod with the same needs will fit.
     fn place(&mut self, pod: &Arc<PodInfo>, open: &mut Vec<NodeIndex>) -> Option<Reservation> {
         let node = first_fit(pod, &self.cluster, &mut self.tallies, open)?;
-        Reservation::of(pod, Decision::Node(node), &mut self.cluster, &mut self.rng).ok()
+        Reservation::assume(pod, Decision::Node(node), &mut self.cluster, &mut self.rng).ok()
     }
 
     fn add_machine_for(&mut self, pod: &Arc<PodInfo>, supplies: &mut [Supply], number: usize) -> Option<(Needed, NodeIndex)> {
@@ -225,17 +229,19 @@ fn first_fit(pod: &Arc<PodInfo>, cluster: &Cluster, tallies: &mut KeptTallies, o
         return None;
     }
     let filters = Filters::without_tallied(pod, cluster);
-    if filters.claim_obstacle().is_some() || filters.devices.is_err() {
+    if filters.volume_obstacle().is_some() || filters.devices.is_err() {
         return None;
     }
-    let tallies = tallies.of(pod, cluster);
+    let tallies = tallies.for_pod(pod, cluster);
     for position in (0..open.len()).rev() {
-        let passes_tallies = || tallies.check(&tallies.cells(open[position])).is_ok();
-        let with_room = cluster.node(open[position]).filter(|(node, spec)| check_alone(pod, node, spec, cluster).is_ok());
-        match with_room {
-            Some((node, spec)) if passes_tallies() && filters.check(node, spec).is_ok() => return Some(Arc::clone(&node.name)),
-            Some(_) => {}
-            None => _ = open.swap_remove(position),
+        let index = open[position];
+        let with_room = cluster.node(index).filter(|(node, spec)| check_alone(pod, node, spec, cluster).is_ok());
+        let Some((node, spec)) = with_room else {
+            open.swap_remove(position);
+            continue;
+        };
+        if tallies.check(&tallies.cells(index)).is_ok() && filters.check(node, spec).is_ok() {
+            return Some(Arc::clone(&node.name));
         }
     }
     None

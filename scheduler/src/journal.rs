@@ -10,7 +10,7 @@ const MAX_CHANGES: usize = 8192;
 const MAX_BYTES: usize = 8 << 20;
 
 #[derive(Clone, Debug)]
-pub enum Change {
+pub enum NodeChange {
     Assigned(Arc<PodInfo>),
     Unassigned(Arc<PodInfo>),
     /// A pod was nominated for the node, or is not nominated any longer.
@@ -21,7 +21,7 @@ pub enum Change {
     Taints,
 }
 
-impl Change {
+impl NodeChange {
     fn size_bytes(&self) -> usize {
         match self {
             Self::Assigned(pod) | Self::Unassigned(pod) => pod.size_bytes,
@@ -34,7 +34,7 @@ impl Change {
 pub struct Journal {
     /// The position of the oldest change in `changes`.
     start: u64,
-    changes: VecDeque<(NodeIndex, Change)>,
+    changes: VecDeque<(NodeIndex, NodeChange)>,
     /// The size of all `changes`.
     size_bytes: usize,
     /// The position after the latest change of taints.
@@ -42,8 +42,8 @@ pub struct Journal {
 }
 
 impl Journal {
-    pub fn record(&mut self, node: NodeIndex, change: Change) {
-        if matches!(change, Change::Taints) {
+    pub fn record(&mut self, node: NodeIndex, change: NodeChange) {
+        if matches!(change, NodeChange::Taints) {
             self.after_taints = self.end() + 1;
         }
         self.size_bytes += change.size_bytes();
@@ -65,7 +65,7 @@ impl Journal {
 
     /// Whether the removal of a pod in this namespace is among the changes.
     pub fn has_removal_in(&self, namespace: &str) -> bool {
-        self.changes.iter().any(|(_, change)| matches!(change, Change::Unassigned(pod) if pod.namespace() == namespace))
+        self.changes.iter().any(|(_, change)| matches!(change, NodeChange::Unassigned(pod) if pod.namespace() == namespace))
     }
 
     /// The position of a reader that has seen everything.
@@ -81,7 +81,7 @@ impl Journal {
         position < self.after_taints
     }
 
-    pub fn since(&self, position: u64) -> impl Iterator<Item = &(NodeIndex, Change)> {
+    pub fn since(&self, position: u64) -> impl Iterator<Item = &(NodeIndex, NodeChange)> {
         assert!(self.can_continue_from(position), "a reader that has missed changes must start again");
         self.changes.range((position - self.start) as usize..)
     }

@@ -73,8 +73,9 @@ impl NodeSpec {
 
     /// Region and zone.
     pub fn zone(&self) -> (&str, &str) {
-        let label = |key: &str| self.labels.get(key).map_or("", String::as_str);
-        (label(REGION_LABEL), label(ZONE_LABEL))
+        let region = self.labels.get(REGION_LABEL).map_or("", String::as_str);
+        let zone = self.labels.get(ZONE_LABEL).map_or("", String::as_str);
+        (region, zone)
     }
 
     /// The first taint that the pod does not tolerate, without those that are only preferences.
@@ -85,8 +86,11 @@ impl NodeSpec {
 
     /// Whether the node is not cordoned, or the pod tolerates that.
     pub fn is_schedulable_for(&self, pod: &PodInfo) -> bool {
-        let cordon = || Taint { key: UNSCHEDULABLE_TAINT.to_owned(), value: String::new(), effect: TaintEffect::NoSchedule };
-        !self.unschedulable || cordon().is_tolerated_by(&pod.tolerations)
+        if !self.unschedulable {
+            return true;
+        }
+        let cordon = Taint { key: UNSCHEDULABLE_TAINT.to_owned(), value: String::new(), effect: TaintEffect::NoSchedule };
+        cordon.is_tolerated_by(&pod.tolerations)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1 as core;
+use k8s_openapi::{api::core::v1 as core, apimachinery::pkg::api::resource::Quantity};
 use trireme_controlloop::{ObjectKey, meta::annotation};
 use trireme_placement::{
     nodes::{HostPort, LabelMap, NodeAffinity, NodeTerm, Toleration, host_ports},
@@ -82,10 +82,12 @@ pub struct PodInfo {
     pub scored_cpu_milli: i64,
     pub scored_memory_bytes: i64,
     pub host_ports: Vec<HostPort>,
-    pub claims: PodClaims,
+    /// The PersistentVolumeClaims. The pod's ResourceClaims are in `devices`.
+    pub pvcs: PodClaims,
     pub disks: PodDisks,
     pub devices: PodDevices,
-    pub required_node: Option<Arc<str>>,
+    /// `spec.nodeName`: the node to which the pod is already bound.
+    pub node_name: Option<Arc<str>>,
     pub node_affinity: NodeAffinity,
     pub tolerations: Vec<Toleration>,
     pub affinity: PodAffinity,
@@ -109,11 +111,14 @@ pub struct PodInfo {
     pub size_bytes: usize,
 }
 
+fn is_from_api(volume: &core::Volume) -> bool {
+    volume.projected.is_some() || volume.config_map.is_some() || volume.secret.is_some()
+}
+
 fn size_bytes(labels: &LabelMap, spec: &core::PodSpec) -> usize {
     let containers = spec.init_containers.iter().flatten().chain(&spec.containers);
     let containers: Vec<_> = containers.map(|container| (&container.image, &container.ports, &container.resources)).collect();
-    let is_from_api =
-        |volume: &core::Volume| volume.projected.is_some() || volume.config_map.is_some() || volume.secret.is_some();
+
     let volumes: Vec<_> = spec.volumes.iter().flatten().filter(|volume| !is_from_api(volume)).collect();
     let placement = (&spec.node_selector, &spec.affinity, &spec.tolerations, &spec.topology_spread_constraints);
     serde_json::to_vec(&(labels, containers, volumes, &spec.resource_claims, placement)).map_or(0, |json| json.len())
@@ -151,10 +156,10 @@ impl PodInfo {
             scored_cpu_milli,
             scored_memory_bytes,
             host_ports: host_ports(spec),
-            claims: PodClaims::of(spec),
+            pvcs: PodClaims::of(spec),
             disks: PodDisks::new(spec, namespace),
             devices: PodDevices::new(spec, pod.status.as_ref()),
-            required_node: spec.node_name.as_deref().filter(|name| !name.is_empty()).map(Into::into),
+            node_name: spec.node_name.as_deref().filter(|name| !name.is_empty()).map(Into::into),
             node_affinity: NodeAffinity::new(spec),
             tolerations: spec.tolerations.iter().flatten().filter_map(Toleration::new).collect(),
             affinity: PodAffinity::new(spec, namespace, &labels),
@@ -181,7 +186,7 @@ impl PodInfo {
         &self.class.labels
     }
 
-    /// The weights and terms of the preferred node affinity, including that of the profile.
+    /// The weights and terms of the preferred node affinity, including the profile's added affinity.
     pub fn preferred_node_terms(&self) -> impl Iterator<Item = &(i64, NodeTerm)> {
         self.node_affinity.preferred.iter().chain(&self.profile.added_affinity.preferred)
     }
@@ -194,11 +199,11 @@ impl PodInfo {
 
     /// Whether the pod's volumes can rule out nodes.
     pub fn has_volumes(&self) -> bool {
-        !self.claims.0.is_empty() || !self.disks.is_empty()
+        !self.pvcs.0.is_empty() || !self.disks.is_empty()
     }
 
-    pub fn claim_keys(&self) -> impl Iterator<Item = ObjectKey> {
-        self.claims.0.iter().map(|claim| claim.key(self.namespace(), &self.name))
+    pub fn pvc_keys(&self) -> impl Iterator<Item = ObjectKey> {
+        self.pvcs.0.iter().map(|claim| claim.key(self.namespace(), &self.name))
     }
 
     /// `namespace/name`.
@@ -213,12 +218,13 @@ pub fn has_ended(pod: &core::Pod) -> bool {
     matches!(phase, Some("Succeeded" | "Failed"))
 }
 
+fn requests_cpu_and_memory(container: &core::Container) -> bool {
+    let requests = container.resources.as_ref().and_then(|resources| resources.requests.as_ref());
+    requests.is_some_and(|requests| requests.contains_key("cpu") && requests.contains_key("memory"))
+}
+
 fn scored_requests(spec: &core::PodSpec, requests: &Resources) -> (i64, i64) {
-    let requests_both = |container: &core::Container| {
-        let requests = container.resources.as_ref().and_then(|resources| resources.requests.as_ref());
-        requests.is_some_and(|requests| requests.contains_key("cpu") && requests.contains_key("memory"))
-    };
-    if spec.containers.iter().chain(spec.init_containers.iter().flatten()).all(requests_both) {
+    if spec.containers.iter().chain(spec.init_containers.iter().flatten()).all(requests_cpu_and_memory) {
         return (requests.cpu_milli, requests.memory_bytes);
     }
     let mut filled = spec.clone();
@@ -226,9 +232,8 @@ fn scored_requests(spec: &core::PodSpec, requests: &Resources) -> (i64, i64) {
     for container in containers {
         let resources = container.resources.get_or_insert_default();
         let requests = resources.requests.get_or_insert_default();
-        let quantity = |text: String| k8s_openapi::apimachinery::pkg::api::resource::Quantity(text);
-        requests.entry("cpu".to_owned()).or_insert_with(|| quantity(format!("{DEFAULT_CPU_MILLI}m")));
-        requests.entry("memory".to_owned()).or_insert_with(|| quantity(DEFAULT_MEMORY_BYTES.to_string()));
+        requests.entry("cpu".to_owned()).or_insert_with(|| Quantity(format!("{DEFAULT_CPU_MILLI}m")));
+        requests.entry("memory".to_owned()).or_insert_with(|| Quantity(DEFAULT_MEMORY_BYTES.to_string()));
     }
     let requests = Resources::requested(&pod_requests(&filled));
     (requests.cpu_milli, requests.memory_bytes)

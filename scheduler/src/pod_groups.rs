@@ -7,6 +7,7 @@ use trireme_controlloop::ObjectKey;
 
 use crate::{
     cluster::Cluster,
+    diagnosis::Diagnosis,
     node::NodeIndex,
     pod::PodInfo,
     reservation::Reservation,
@@ -23,8 +24,28 @@ pub struct Group {
     pub has_claims: bool,
     /// Each attempt involves all pods of the group, so the group has a back-off of its own.
     pub retry_at: Duration,
-    /// The status of the condition `PodGroupScheduled`, as far as this scheduler has written it.
-    pub reported: Option<bool>,
+    pub reported: Reported,
+}
+
+/// What this scheduler has written to a group's condition `PodGroupScheduled`.
+#[derive(Clone, Copy, Debug)]
+pub enum Reported {
+    Nothing,
+    Unschedulable,
+    Scheduled,
+}
+
+/// Why too few pods of a group fit.
+#[derive(Debug, thiserror::Error)]
+pub enum PlacementError {
+    /// `diagnosis` is for the pod whose failure has ended the attempt.
+    #[error("only {fitting} of {needed} pods fit: {}", .diagnosis.message(None))]
+    TooFewFit { fitting: usize, needed: usize, diagnosis: Box<Diagnosis> },
+    /// The free resources rule out every domain without a trial.
+    #[error("0/{domains} placements are available: not enough room in one {topology_key}")]
+    NoDomainHasRoom { domains: usize, topology_key: Arc<str> },
+    #[error("no {topology_key} has room for the group; in the last one, {last}")]
+    AllDomainsFailed { topology_key: Arc<str>, last: Box<PlacementError> },
 }
 
 #[derive(Debug, Default)]
@@ -45,7 +66,7 @@ impl Groups {
             topology_key: topology.map(|topology| topology.key.as_str().into()),
             has_claims: object.spec.resource_claims.as_ref().is_some_and(|claims| !claims.is_empty()),
             retry_at: Duration::ZERO,
-            reported: None,
+            reported: Reported::Nothing,
         };
         self.0.insert(key, group);
         true
@@ -63,27 +84,24 @@ impl Group {
     }
 
     /// Reserves nodes for at least as many of the `pods` as are [needed](Self::needed), or for none.
-    ///
-    /// # Errors
-    /// Why too few of them fit.
     pub fn place(
         &self,
         key: &ObjectKey,
         pods: &[Arc<PodInfo>],
         algorithm: &mut ScheduleAlgorithm,
         cluster: &mut Cluster,
-    ) -> Result<Vec<Reservation>, String> {
+    ) -> Result<Vec<Reservation>, PlacementError> {
         let needed = self.needed(key, cluster);
         let Some(topology_key) = &self.topology_key else {
             return reserve_all(pods, needed, algorithm, cluster, |algorithm, pod, cluster| algorithm.schedule(pod, cluster));
         };
         let domains = algorithm.domains(topology_key, cluster);
-        let mut placements: Vec<&[NodeIndex]> = match cluster.groups.nodes(key).find_map(|node| domains.of(node)) {
+        let mut placements: Vec<&[NodeIndex]> = match cluster.groups.nodes(key).find_map(|node| domains.domain_of(node)) {
             Some(domain_of_earlier_pods) => vec![&domains.nodes[domain_of_earlier_pods]],
             None => domains.nodes.iter().map(Vec::as_slice).collect(),
         };
-        let mut message = format!("0/{} placements are available: not enough room in one {topology_key}", placements.len());
-        let smallest = Smallest::of(pods);
+        let mut error = PlacementError::NoDomainHasRoom { domains: placements.len(), topology_key: Arc::clone(topology_key) };
+        let smallest = SmallestRequests::among(pods);
         // The emptiest domain comes first, so that groups spread.
         placements.retain(|nodes| smallest.fitting(nodes, cluster) >= needed);
         placements.sort_by_cached_key(|nodes| std::cmp::Reverse(smallest.fitting(nodes, cluster)));
@@ -92,10 +110,12 @@ impl Group {
                 algorithm.schedule_among(pod, cluster, nodes)
             }) {
                 Ok(reservations) => return Ok(reservations),
-                Err(why) => message = format!("no {topology_key} has room for the group; in the last one, {why}"),
+                Err(last) => {
+                    error = PlacementError::AllDomainsFailed { topology_key: Arc::clone(topology_key), last: Box::new(last) }
+                }
             }
         }
-        Err(message)
+        Err(error)
     }
 }
 
@@ -105,18 +125,20 @@ fn reserve_all(
     algorithm: &mut ScheduleAlgorithm,
     cluster: &mut Cluster,
     schedule: impl Fn(&mut ScheduleAlgorithm, &Arc<PodInfo>, &mut Cluster) -> Decision,
-) -> Result<Vec<Reservation>, String> {
+) -> Result<Vec<Reservation>, PlacementError> {
     let mut reservations = Vec::new();
     let mut failures = 0;
     for pod in pods {
         let decision = schedule(algorithm, pod, cluster);
-        match Reservation::of(pod, decision, cluster, algorithm.rng()) {
+        match Reservation::assume(pod, decision, cluster, algorithm.rng()) {
             Ok(reservation) => reservations.push(reservation),
             Err(_) if failures + needed < pods.len() => failures += 1,
             Err(diagnosis) => {
-                let message = format!("only {} of {needed} pods fit: {}", reservations.len(), diagnosis.message(None));
-                reservations.into_iter().for_each(|reservation| reservation.cancel(cluster));
-                return Err(message);
+                let fitting = reservations.len();
+                for reservation in reservations {
+                    reservation.cancel(cluster);
+                }
+                return Err(PlacementError::TooFewFit { fitting, needed, diagnosis: Box::new(diagnosis) });
             }
         }
     }
@@ -124,15 +146,17 @@ fn reserve_all(
 }
 
 /// The smallest requests among some pods. They rule out most domains without a trial.
-struct Smallest {
+struct SmallestRequests {
     cpu_milli: i64,
     memory_bytes: i64,
 }
 
-impl Smallest {
-    fn of(pods: &[Arc<PodInfo>]) -> Self {
-        let least = |amount: fn(&PodInfo) -> i64| pods.iter().map(|pod| amount(pod)).min().unwrap_or(0);
-        Self { cpu_milli: least(|pod| pod.requests.cpu_milli), memory_bytes: least(|pod| pod.requests.memory_bytes) }
+impl SmallestRequests {
+    fn among(pods: &[Arc<PodInfo>]) -> Self {
+        Self {
+            cpu_milli: pods.iter().map(|pod| pod.requests.cpu_milli).min().unwrap_or(0),
+            memory_bytes: pods.iter().map(|pod| pod.requests.memory_bytes).min().unwrap_or(0),
+        }
     }
 
     /// At most this many of the pods fit on the nodes.

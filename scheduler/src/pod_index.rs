@@ -76,16 +76,18 @@ impl ClassIndex {
     }
 
     /// Calls `found` with nodes and numbers of live pods, for the classes of one namespace that `matches` accepts.
-    pub fn for_each_live(&self, namespace: &str, matches: impl Fn(&PodClass) -> bool, mut found: impl FnMut(NodeIndex, usize)) {
+    pub fn visit_live(&self, namespace: &str, matches: impl Fn(&PodClass) -> bool, mut found: impl FnMut(NodeIndex, usize)) {
         let classes = self.namespaces.get(namespace).into_iter().flatten();
         for (_, counts) in classes.filter(|(class, _)| matches(class)) {
-            counts.live.iter().for_each(|(node, count)| found(*node, *count));
+            for (node, count) in &counts.live {
+                found(*node, *count);
+            }
         }
     }
 
     /// Calls `found` with nodes and numbers of pods, for the classes that `matches` accepts in the namespaces that
     /// `selects_namespace` accepts.
-    pub fn for_each(
+    pub fn visit_matching(
         &self,
         selects_namespace: impl Fn(&str) -> bool,
         matches: impl Fn(&PodClass) -> bool,
@@ -94,7 +96,9 @@ impl ClassIndex {
         let selected = self.namespaces.iter().filter(|(namespace, _)| selects_namespace(namespace));
         let classes = selected.flat_map(|(_, classes)| classes);
         for (_, counts) in classes.filter(|(class, _)| matches(class)) {
-            counts.live.iter().chain(&counts.terminating).for_each(|(node, count)| found(*node, *count));
+            for (node, count) in counts.live.iter().chain(&counts.terminating) {
+                found(*node, *count);
+            }
         }
     }
 }
@@ -107,13 +111,18 @@ pub struct ControllerIndex {
 
 impl ControllerIndex {
     pub fn add(&mut self, pod: &PodInfo, node: NodeIndex) {
-        if let Some(controller) = pod.controller.as_ref().filter(|_| !pod.terminating) {
+        if let Some(controller) = &pod.controller
+            && !pod.terminating
+        {
             increase(self.controllers.entry(Arc::clone(controller)).or_default(), node);
         }
     }
 
     pub fn remove(&mut self, pod: &PodInfo, node: NodeIndex) {
-        let Some(controller) = pod.controller.as_ref().filter(|_| !pod.terminating) else { return };
+        if pod.terminating {
+            return;
+        }
+        let Some(controller) = &pod.controller else { return };
         let Some(counts) = self.controllers.get_mut(controller) else { return };
         decrease(counts, node);
         if counts.is_empty() {
@@ -136,7 +145,9 @@ pub struct GroupIndex {
 
 impl GroupIndex {
     pub fn add(&mut self, pod: &PodInfo, node: NodeIndex) {
-        if let Some(group) = pod.group.as_ref().filter(|_| !pod.terminating) {
+        if let Some(group) = &pod.group
+            && !pod.terminating
+        {
             let (total, counts) = self.groups.entry(group.clone()).or_default();
             *total += 1;
             increase(counts, node);
@@ -144,7 +155,10 @@ impl GroupIndex {
     }
 
     pub fn remove(&mut self, pod: &PodInfo, node: NodeIndex) {
-        let Some(group) = pod.group.as_ref().filter(|_| !pod.terminating) else { return };
+        if pod.terminating {
+            return;
+        }
+        let Some(group) = &pod.group else { return };
         let Some((total, counts)) = self.groups.get_mut(group) else { return };
         decrease(counts, node);
         *total -= 1;

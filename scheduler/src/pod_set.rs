@@ -26,18 +26,26 @@ pub enum PodSet {
 
 impl PodSet {
     /// Calls `found` with nodes and numbers of pods. A node can come several times.
-    pub fn for_each(&self, cluster: &Cluster, mut found: impl FnMut(NodeIndex, usize)) {
+    pub fn visit(&self, cluster: &Cluster, mut found: impl FnMut(NodeIndex, usize)) {
         match self {
-            Self::Controller(uid) => cluster.controllers.pods_by_node(uid).for_each(|(node, count)| found(node, count)),
-            Self::Selected { namespace, selectors } => {
-                cluster.classes.for_each_live(namespace, |class| selects(selectors, class), found);
+            Self::Controller(uid) => {
+                for (node, count) in cluster.controllers.pods_by_node(uid) {
+                    found(node, count);
+                }
             }
-            Self::Matching(terms) => cluster.classes.for_each(
+            Self::Selected { namespace, selectors } => {
+                cluster.classes.visit_live(namespace, |class| selects(selectors, class), found);
+            }
+            Self::Matching(terms) => cluster.classes.visit_matching(
                 |namespace| terms.iter().all(|term| term.selects_namespace(namespace, cluster.namespaces())),
                 |class| terms.iter().all(|term| term.matches_labels(&class.labels)),
                 found,
             ),
-            Self::WithTerm(key) => cluster.terms.pods_by_node(key).for_each(|(node, count)| found(node, count)),
+            Self::WithTerm(key) => {
+                for (node, count) in cluster.terms.pods_by_node(key) {
+                    found(node, count);
+                }
+            }
         }
     }
 

@@ -30,6 +30,18 @@ pub struct PreemptionPlan {
     pub victims: Vec<Arc<PodInfo>>,
 }
 
+/// Why there is no plan. The text follows `preemption:` in the pod's message.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PreemptionError {
+    #[error("not eligible due to preemptionPolicy=Never.")]
+    PolicyNever,
+    #[error("not eligible due to a terminating pod on the nominated node.")]
+    VictimsTerminating,
+    /// `summary` counts the nodes for each reason, as [`ReasonCounts::message`] does.
+    #[error("{summary}")]
+    NoCandidateNode { summary: String },
+}
+
 type Reasons = Vec<Cow<'static, str>>;
 
 /// Compares plans as Kubernetes does. Less is better, in the order of the fields.
@@ -92,39 +104,53 @@ impl VictimSearch {
         match self.examined.remove(&node) {
             None => return,
             Some(Ok(cost)) => _ = self.candidates.remove(&cost),
-            Some(Err(reasons)) => reasons.iter().for_each(|reason| self.reasons.remove(reason)),
+            Some(Err(reasons)) => {
+                for reason in &reasons {
+                    self.reasons.remove(reason);
+                }
+            }
         }
         self.unexamined.push_front(node);
     }
 
     /// Finds the cheapest plan for a pod that fits no node. The search changes the cluster and the tallies, and restores them.
-    ///
-    /// # Errors
-    /// The reason why there is no plan. It follows `preemption:` in the pod's message.
-    pub fn find_plan(&mut self, pod: &PodInfo, tallies: &mut Tallies, cluster: &mut Cluster) -> Result<PreemptionPlan, String> {
-        if std::mem::replace(&mut self.budgets_version, cluster.budgets.version) != cluster.budgets.version {
+    pub fn find_plan(
+        &mut self,
+        pod: &PodInfo,
+        tallies: &mut Tallies,
+        cluster: &mut Cluster,
+    ) -> Result<PreemptionPlan, PreemptionError> {
+        if self.budgets_version != cluster.budgets.version {
+            self.budgets_version = cluster.budgets.version;
             let outdated: Vec<NodeIndex> = self.candidates.keys().map(|cost| cost.node).collect();
-            outdated.into_iter().for_each(|node| self.forget(node));
+            for node in outdated {
+                self.forget(node);
+            }
         }
         let enough = pod.profile.preemption.map_or(0, |limit| limit.absolute.max(cluster.node_count() * limit.percentage / 100));
         let devices = DeviceFilter::new(pod, cluster.devices()).ok().flatten();
         // The search goes on while all candidates violate a disruption budget.
         while self.candidates.len() < enough || self.candidates.keys().next().is_none_or(|cost| cost.budget_violations > 0) {
             let Some(node) = self.unexamined.pop_front() else { break };
-            let result = Trial { pod, node, tallies: &mut *tallies, cluster: &mut *cluster }.find_victims(devices.as_ref()).map(
-                |victims| {
+            let trial = Trial { pod, node, tallies: &mut *tallies, cluster: &mut *cluster };
+            match trial.find_victims(devices.as_ref()) {
+                Ok(victims) => {
                     let cost = Cost::new(&victims, node, cluster);
                     self.candidates.insert(cost, victims);
-                    cost
-                },
-            );
-            result.as_ref().err().into_iter().flatten().for_each(|reason| self.reasons.add(reason.clone(), 1));
-            self.examined.insert(node, result);
+                    self.examined.insert(node, Ok(cost));
+                }
+                Err(reasons) => {
+                    for reason in &reasons {
+                        self.reasons.add(reason.clone(), 1);
+                    }
+                    self.examined.insert(node, Err(reasons));
+                }
+            }
         }
         let plan = self.candidates.first_key_value().and_then(|(cost, victims)| {
             Some(PreemptionPlan { node: Arc::clone(&cluster.node(cost.node)?.0.name), victims: victims.clone() })
         });
-        plan.ok_or_else(|| self.reasons.message(cluster.node_count()))
+        plan.ok_or_else(|| PreemptionError::NoCandidateNode { summary: self.reasons.message(cluster.node_count()) })
     }
 }
 
@@ -138,6 +164,9 @@ struct Trial<'a> {
 
 impl Trial<'_> {
     /// The fewest pods to delete so that the pod fits, or the reasons why it cannot fit.
+    ///
+    /// The trial removes all pods of lower priority from the node, and then puts them back one by one. A pod is a victim if the
+    /// new pod stops fitting when that pod returns. At the end, the cluster and the tallies are as they were before.
     fn find_victims(mut self, devices: Option<&DeviceFilter>) -> Result<Vec<Arc<PodInfo>>, Reasons> {
         let first = self.check();
         // If the other filters pass, the devices have rejected the node.
@@ -151,10 +180,14 @@ impl Trial<'_> {
             return Err(vec![NO_VICTIMS.into()]);
         }
         // Victims keep their devices, so one check is enough.
-        if let Some((devices, (node, spec))) = devices.zip(self.cluster.node(self.node)) {
+        if let Some(devices) = devices
+            && let Some((node, spec)) = self.cluster.node(self.node)
+        {
             devices.check(&node.name, spec, self.cluster.devices()).map_err(|rejection| rejection.reasons)?;
         }
-        lower.iter().for_each(|other| self.remove(other));
+        for other in &lower {
+            self.remove(other);
+        }
         let result = self.check();
         let mut victims = Vec::new();
         for other in lower {
@@ -164,7 +197,9 @@ impl Trial<'_> {
                 victims.push(other);
             }
         }
-        victims.iter().for_each(|victim| self.put_back(victim));
+        for victim in &victims {
+            self.put_back(victim);
+        }
         match result {
             Ok(()) if victims.is_empty() => Err(vec![NO_VICTIMS.into()]),
             Ok(()) => Ok(victims),
@@ -175,9 +210,10 @@ impl Trial<'_> {
     /// The pods of lower priority, in the order in which they are spared: those that a budget protects, then by priority and age.
     fn possible_victims(&self) -> Vec<Arc<PodInfo>> {
         let priority = self.pod.priority;
-        let Some((node, _)) = self.cluster.node(self.node).filter(|_| self.cluster.has_pods_below(priority)) else {
+        if !self.cluster.has_pods_below(priority) {
             return Vec::new();
-        };
+        }
+        let Some((node, _)) = self.cluster.node(self.node) else { return Vec::new() };
         let mut lower: Vec<Arc<PodInfo>> = node.pods.values().filter(|other| other.priority < priority).cloned().collect();
         lower.sort_by(|left, right| {
             (Reverse(left.priority), left.started, &left.uid).cmp(&(Reverse(right.priority), right.started, &right.uid))

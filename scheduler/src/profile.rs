@@ -1,4 +1,4 @@
-//! A profile: how the pods with one `schedulerName` are filtered and scored. The defaults are those of kube-scheduler.
+//! A profile: how the pods with one `schedulerName` are filtered and scored. The defaults are kube-scheduler's.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -34,7 +34,7 @@ pub struct Profile {
     pub ignores_preferred_terms_of_existing_pods: bool,
     /// The constraints of pods that have none, without selectors. `None` stands for the built-in ones.
     pub default_spread: Option<Vec<SpreadConstraint>>,
-    /// A pod loses its place if its claims are not bound after this time.
+    /// A pod loses its node if its PVCs are not bound after this time.
     pub bind_timeout: Duration,
     /// The same for the binding conditions of its devices.
     pub device_binding_timeout: Duration,

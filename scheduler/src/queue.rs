@@ -1,8 +1,8 @@
 //! The queue of pods without a node. As in Kubernetes, a pod is active (ready to be scheduled), in back-off, or unschedulable
 //! until an event that may help it. Times are durations since a fixed moment.
 //!
-//! Unschedulable pods that would all fail in the same way wait in one line. An event wakes only the first of a line, and that one
-//! wakes the next unless it returns to the line. So the cost of an event does not depend on the number of pods in a line.
+//! Unschedulable pods that would all fail in the same way form an equivalence class. An event wakes only the first pod of a class,
+//! and that pod wakes its next peer unless it returns to the class. So the cost of an event does not depend on the size of a class.
 
 use std::{
     cmp::Reverse,
@@ -26,7 +26,7 @@ enum PodState {
     },
     /// No node fits the pod.
     Unschedulable {
-        line: Arc<str>,
+        class: Arc<str>,
         backoff_until: Duration,
         until: Duration,
     },
@@ -66,13 +66,13 @@ impl PendingPods {
 }
 
 #[derive(Debug)]
-struct Entry {
+struct QueuedPod {
     pod: Arc<PodInfo>,
     /// Increases with each added pod.
     sequence: u64,
     attempts: Attempts,
     state: PodState,
-    /// The line whose next pod this one must wake.
+    /// The class whose next pod this one must wake.
     woken_from: Option<Arc<str>>,
 }
 
@@ -80,7 +80,7 @@ struct Entry {
 type Ordered<K> = BTreeMap<(K, u64), Arc<PodInfo>>;
 
 #[derive(Debug, Default)]
-struct Line {
+struct EquivalenceClass {
     /// The filters that rejected nodes. Without any, every event may help.
     plugins: BTreeSet<Plugin>,
     /// By the end of their back-off. Never empty.
@@ -91,11 +91,11 @@ struct Line {
 #[derive(Debug, Default)]
 pub struct SchedulingQueue {
     backoff: Backoff,
-    entries: HashMap<Arc<str>, Entry>,
+    entries: HashMap<Arc<str>, QueuedPod>,
     active: Ordered<Reverse<i32>>,
     /// When pods become active by themselves.
     timers: Ordered<Duration>,
-    lines: HashMap<Arc<str>, Line>,
+    classes: HashMap<Arc<str>, EquivalenceClass>,
     /// The pods of each PodGroup that are neither gated nor in flight, in the order of `active`.
     groups: HashMap<ObjectKey, Ordered<Reverse<i32>>>,
     /// The uids of the pods that use each ResourceClaim.
@@ -115,21 +115,21 @@ impl SchedulingQueue {
             Some(entry) => entry,
             None => {
                 self.next_sequence += 1;
-                Entry {
+                QueuedPod {
                     pod: Arc::clone(&pod),
                     sequence: self.next_sequence,
                     attempts: Attempts::default(),
-                    state: ready(&pod),
+                    state: active_or_gated(&pod),
                     woken_from: None,
                 }
             }
         };
         if !matches!(entry.state, PodState::InFlight | PodState::Backoff { .. }) {
-            entry.state = ready(&pod);
+            entry.state = active_or_gated(&pod);
         }
         // The controller has just created a claim for it.
         if entry.pod.devices.claims != pod.devices.claims && entry.state != PodState::InFlight {
-            entry.state = ready(&pod);
+            entry.state = active_or_gated(&pod);
         }
         self.remove_claim_user(&entry.pod);
         self.claim_users.extend(pod.devices.claim_keys(pod.namespace()).map(|claim| (claim, Arc::clone(&pod.uid))));
@@ -138,13 +138,13 @@ impl SchedulingQueue {
     }
 
     /// The pods that are neither gated nor being bound, in any order.
-    pub fn waiting_pods(&self) -> Vec<Arc<PodInfo>> {
+    pub fn unassigned_pods(&self) -> Vec<Arc<PodInfo>> {
         let waiting = self.entries.values().filter(|entry| !matches!(entry.state, PodState::Gated | PodState::InFlight));
         waiting.map(|entry| Arc::clone(&entry.pod)).collect()
     }
 
     pub fn remove(&mut self, uid: &str, now: Duration) {
-        self.wake_next(uid, now);
+        self.wake_next_peer(uid, now);
         if let Some(entry) = self.take(uid) {
             self.remove_claim_user(&entry.pod);
         }
@@ -163,7 +163,7 @@ impl SchedulingQueue {
     }
 
     /// Removes an entry from all indexes. Only this function and [`Self::put`] change them.
-    fn take(&mut self, uid: &str) -> Option<Entry> {
+    fn take(&mut self, uid: &str) -> Option<QueuedPod> {
         let entry = self.entries.remove(uid)?;
         self.pending.add(&entry.state, -1);
         let rank = (Reverse(entry.pod.priority), entry.sequence);
@@ -171,10 +171,10 @@ impl SchedulingQueue {
             PodState::Gated | PodState::InFlight => return Some(entry),
             PodState::Active => _ = self.active.remove(&rank),
             PodState::Backoff { until } => _ = self.timers.remove(&(*until, entry.sequence)),
-            PodState::Unschedulable { line, backoff_until, until } => {
+            PodState::Unschedulable { class, backoff_until, until } => {
                 self.timers.remove(&(*until, entry.sequence));
-                if self.lines.get_mut(line).is_some_and(|it| removes_last(&mut it.pods, (*backoff_until, entry.sequence))) {
-                    self.lines.remove(line);
+                if self.classes.get_mut(class).is_some_and(|it| removes_last(&mut it.pods, (*backoff_until, entry.sequence))) {
+                    self.classes.remove(class);
                 }
             }
         }
@@ -186,47 +186,53 @@ impl SchedulingQueue {
         Some(entry)
     }
 
-    fn put(&mut self, entry: Entry) {
+    fn put(&mut self, entry: QueuedPod) {
         self.pending.add(&entry.state, 1);
-        let pod = || Arc::clone(&entry.pod);
         let rank = (Reverse(entry.pod.priority), entry.sequence);
         match &entry.state {
             PodState::Gated | PodState::InFlight => {}
-            PodState::Active => _ = self.active.insert(rank, pod()),
-            PodState::Backoff { until } => _ = self.timers.insert((*until, entry.sequence), pod()),
-            PodState::Unschedulable { line, backoff_until, until } => {
-                self.timers.insert((*until, entry.sequence), pod());
-                self.lines.entry(Arc::clone(line)).or_default().pods.insert((*backoff_until, entry.sequence), pod());
+            PodState::Active => _ = self.active.insert(rank, Arc::clone(&entry.pod)),
+            PodState::Backoff { until } => _ = self.timers.insert((*until, entry.sequence), Arc::clone(&entry.pod)),
+            PodState::Unschedulable { class, backoff_until, until } => {
+                self.timers.insert((*until, entry.sequence), Arc::clone(&entry.pod));
+                self.classes
+                    .entry(Arc::clone(class))
+                    .or_default()
+                    .pods
+                    .insert((*backoff_until, entry.sequence), Arc::clone(&entry.pod));
             }
         }
         if let Some(group) = &entry.pod.group
             && !matches!(entry.state, PodState::Gated | PodState::InFlight)
         {
-            self.groups.entry(group.clone()).or_default().insert(rank, pod());
+            self.groups.entry(group.clone()).or_default().insert(rank, Arc::clone(&entry.pod));
         }
         self.entries.insert(Arc::clone(&entry.pod.uid), entry);
     }
 
-    fn change(&mut self, uid: &str, change: impl FnOnce(&mut Entry)) {
+    fn change(&mut self, uid: &str, change: impl FnOnce(&mut QueuedPod)) {
         if let Some(mut entry) = self.take(uid) {
             change(&mut entry);
             self.put(entry);
         }
     }
 
+    /// Makes a pod active at once, whatever its state is, unless it has scheduling gates.
     pub fn activate(&mut self, uid: &str) {
-        self.change(uid, |entry| entry.state = ready(&entry.pod));
+        self.change(uid, |entry| entry.state = active_or_gated(&entry.pod));
     }
 
     /// Retries an unschedulable pod when its back-off ends.
-    pub fn wake(&mut self, uid: &str, now: Duration) {
+    pub fn activate_after_backoff(&mut self, uid: &str, now: Duration) {
         if let Some(&PodState::Unschedulable { backoff_until: until, .. }) = self.entries.get(uid).map(|entry| &entry.state) {
-            self.change(uid, |entry| entry.state = if until > now { PodState::Backoff { until } } else { ready(&entry.pod) });
+            self.change(uid, |entry| {
+                entry.state = if until > now { PodState::Backoff { until } } else { active_or_gated(&entry.pod) }
+            });
         }
     }
 
-    /// Retries a waiting pod at once.
-    pub fn hurry(&mut self, uid: &str) {
+    /// Retries a pod that is unschedulable or in back-off at once, without waiting for the end of its back-off.
+    pub fn activate_now_if_waiting(&mut self, uid: &str) {
         if self.entries.get(uid).is_some_and(|it| matches!(it.state, PodState::Unschedulable { .. } | PodState::Backoff { .. })) {
             self.activate(uid);
         }
@@ -259,37 +265,37 @@ impl SchedulingQueue {
         });
     }
 
-    /// Wakes the next pod of the line that this pod came from. Call it when the pod has found a node.
-    pub fn wake_next(&mut self, uid: &str, now: Duration) {
-        if let Some(line) = self.entries.get_mut(uid).and_then(|entry| entry.woken_from.take()) {
-            self.wake_first(line, now);
+    /// Wakes the next pod of the class that this pod came from. Call it when the pod has found a node.
+    pub fn wake_next_peer(&mut self, uid: &str, now: Duration) {
+        if let Some(class) = self.entries.get_mut(uid).and_then(|entry| entry.woken_from.take()) {
+            self.wake_first(class, now);
         }
     }
 
-    /// The pod still waits until its back-off ends.
-    fn wake_first(&mut self, line: Arc<str>, now: Duration) {
-        let Some((&(until, _), pod)) = self.lines.get(&line).and_then(|line| line.pods.first_key_value()) else { return };
+    /// Wakes the first pod of an equivalence class. That pod still waits until its back-off ends.
+    fn wake_first(&mut self, class: Arc<str>, now: Duration) {
+        let Some((&(until, _), pod)) = self.classes.get(&class).and_then(|class| class.pods.first_key_value()) else { return };
         self.change(&Arc::clone(&pod.uid), |entry| {
-            entry.state = if until > now { PodState::Backoff { until } } else { ready(&entry.pod) };
-            entry.woken_from = Some(line);
+            entry.state = if until > now { PodState::Backoff { until } } else { active_or_gated(&entry.pod) };
+            entry.woken_from = Some(class);
         });
     }
 
-    /// No node fits the pod. `plugins` are the filters that rejected nodes. `name` is that of the pod's line.
-    pub fn mark_unschedulable(&mut self, pod: &PodInfo, plugins: BTreeSet<Plugin>, name: String, now: Duration) {
-        let line = self.lines.get_key_value(name.as_str()).map_or_else(|| name.into(), |(known, _)| Arc::clone(known));
+    /// No node fits the pod. `plugins` are the filters that rejected nodes. `key` identifies the pod's equivalence class.
+    pub fn mark_unschedulable(&mut self, pod: &PodInfo, plugins: BTreeSet<Plugin>, key: String, now: Duration) {
+        let class = self.classes.get_key_value(key.as_str()).map_or_else(|| key.into(), |(known, _)| Arc::clone(known));
         if let Some(entry) = self.entries.get_mut(&pod.uid) {
-            entry.woken_from.take_if(|earlier| *earlier == line);
+            entry.woken_from.take_if(|earlier| *earlier == class);
         }
-        self.wake_next(&pod.uid, now);
+        self.wake_next_peer(&pod.uid, now);
         let backoff = self.backoff;
         self.change(&pod.uid, |entry| {
             let backoff_until = now + backoff.after(entry.attempts.count);
             let until = now + MAX_UNSCHEDULABLE_TIME;
-            entry.state = PodState::Unschedulable { line: Arc::clone(&line), backoff_until, until };
+            entry.state = PodState::Unschedulable { class: Arc::clone(&class), backoff_until, until };
         });
-        if let Some(line) = self.lines.get_mut(&line) {
-            line.plugins = plugins;
+        if let Some(class) = self.classes.get_mut(&class) {
+            class.plugins = plugins;
         }
     }
 
@@ -299,15 +305,17 @@ impl SchedulingQueue {
         self.change(uid, |entry| entry.state = PodState::Backoff { until: now + backoff.after(entry.attempts.count) });
     }
 
-    /// Wakes the lines for which `may_help` returns true for one of the filters that rejected nodes.
+    /// Wakes the classes for which `may_help` returns true for one of the filters that rejected nodes.
     pub fn requeue_if(&mut self, now: Duration, may_help: impl Fn(&PodInfo, Plugin) -> bool) {
-        let is_helped = |line: &Line| {
-            let first = line.pods.values().next();
-            first.is_some_and(|pod| line.plugins.is_empty() || line.plugins.iter().any(|plugin| may_help(pod, *plugin)))
-        };
-        let helped: Vec<Arc<str>> = self.lines.iter().filter(|(_, line)| is_helped(line)).map(|(name, _)| name.clone()).collect();
-        for line in helped {
-            self.wake_first(line, now);
+        let mut helped = Vec::new();
+        for (key, class) in &self.classes {
+            let Some(first) = class.pods.values().next() else { continue };
+            if class.plugins.is_empty() || class.plugins.iter().any(|plugin| may_help(first, *plugin)) {
+                helped.push(Arc::clone(key));
+            }
+        }
+        for class in helped {
+            self.wake_first(class, now);
         }
     }
 
@@ -337,7 +345,7 @@ impl SchedulingQueue {
     }
 }
 
-fn ready(pod: &PodInfo) -> PodState {
+fn active_or_gated(pod: &PodInfo) -> PodState {
     if pod.gated { PodState::Gated } else { PodState::Active }
 }
 

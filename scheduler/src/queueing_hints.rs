@@ -1,5 +1,5 @@
 //! Which events may help an unschedulable pod, for each filter that rejected nodes (Kubernetes' queueing hints, KEP-4247). In
-//! doubt the response is yes: an unnecessary attempt costs little, a pod that waits without reason costs much.
+//! doubt the pod is retried: an unnecessary attempt costs little, a pod that waits without reason costs much.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use trireme_controlloop::ObjectKey;
 use crate::{
     constraints::{AffinityTerm, Namespaces, WhenUnsatisfiable},
     devices::{
-        demand::{Demand, Obstacle},
+        demand::{Demand, DeviceObstacle},
         view::DeviceView,
     },
     node::{NodeIndex, NodeSpec},
@@ -35,7 +35,7 @@ pub enum ClusterEvent<'a> {
     },
     NamespaceLabelsChanged,
     /// A claim, or the volume that is reserved for it.
-    ClaimChanged(&'a ObjectKey),
+    PvcChanged(&'a ObjectKey),
     /// A StorageClass, or a volume that any claim can take.
     StorageOfferChanged,
     /// A CSINode or a CSIDriver has changed, or a volume was detached.
@@ -46,15 +46,16 @@ pub enum ClusterEvent<'a> {
     GroupAdded(&'a ObjectKey),
 }
 
-/// A text that is equal for pods that these plugins rejected, if the same events help them and all fail as long as one does.
-pub fn line_name(pod: &PodInfo, plugins: &BTreeSet<Plugin>, nominated: Option<NodeIndex>, view: &DeviceView) -> String {
+/// The key of the pod's equivalence class in the queue. Two pods that `plugins` rejected get the same key if the same events help
+/// them, and if each stays unschedulable as long as the other one does.
+pub fn equivalence_key(pod: &PodInfo, plugins: &BTreeSet<Plugin>, nominated: Option<NodeIndex>, view: &DeviceView) -> String {
     let own = (nominated.is_some() || pod.has_volumes()).then_some(&pod.uid);
     let counts_pods = plugins.contains(&Plugin::PodTopologySpread) || plugins.contains(&Plugin::InterPodAffinity);
     let relations = counts_pods.then_some((&pod.class, &pod.controller));
-    let devices = match Demand::of(pod, view) {
+    let devices = match Demand::for_pod(pod, view) {
         Ok(None) => String::new(),
         Ok(Some(demand)) => format!("{:?}", demand.shape()),
-        Err(Obstacle::Transient(_) | Obstacle::Claim(_)) => "its own claims".to_owned(),
+        Err(DeviceObstacle::Transient(_) | DeviceObstacle::Claim(_)) => "its own claims".to_owned(),
         Err(obstacle) => obstacle.message().to_owned(),
     };
     format!("{:?}", (plugins, own, devices, pod.needs(), &pod.group, &pod.affinity, &pod.spread, relations))
@@ -80,10 +81,10 @@ pub fn may_help(event: ClusterEvent<'_>, pod: &PodInfo, plugin: Plugin, namespac
             }
         }
         ClusterEvent::NamespaceLabelsChanged => plugin == Plugin::InterPodAffinity,
-        ClusterEvent::ClaimChanged(claim) => {
+        ClusterEvent::PvcChanged(claim) => {
             matches!(plugin, Plugin::VolumeRestrictions | Plugin::NodeVolumeLimits | Plugin::VolumeBinding | Plugin::VolumeZone)
                 && claim.namespace == pod.namespace()
-                && pod.claim_keys().any(|own| own == *claim)
+                && pod.pvc_keys().any(|own| own == *claim)
         }
         ClusterEvent::StorageOfferChanged => plugin == Plugin::VolumeBinding,
         ClusterEvent::VolumeLimitsChanged => plugin == Plugin::NodeVolumeLimits,
@@ -105,7 +106,7 @@ fn node_may_help(name: &str, old: Option<&NodeSpec>, new: &NodeSpec, pod: &PodIn
         Plugin::NodeUnschedulable => {
             new.is_schedulable_for(pod) && changed(|old, new| old.unschedulable != new.unschedulable || old.taints != new.taints)
         }
-        Plugin::NodeName => is_new && pod.required_node.as_deref() == Some(name),
+        Plugin::NodeName => is_new && pod.node_name.as_deref() == Some(name),
         Plugin::TaintToleration => new.untolerated_taint(pod).is_none() && changed(|old, new| old.taints != new.taints),
         Plugin::NodeAffinity => pod.node_affinity.matches(name, &new.labels) && changed(|old, new| old.labels != new.labels),
         Plugin::NodePorts | Plugin::VolumeRestrictions | Plugin::NodeVolumeLimits => is_new,
@@ -128,7 +129,7 @@ fn deletion_may_help(deleted: &PodInfo, pod: &PodInfo, plugin: Plugin, namespace
         // Even a pod without requests counts towards the node's maximum number of pods.
         Plugin::NodeResourcesFit => true,
         Plugin::VolumeRestrictions => {
-            deleted.namespace() == pod.namespace() && !deleted.claims.0.is_empty() || pod.disks.conflicts_with(&deleted.disks)
+            deleted.namespace() == pod.namespace() && !deleted.pvcs.0.is_empty() || pod.disks.conflicts_with(&deleted.disks)
         }
         Plugin::NodeVolumeLimits => deleted.has_volumes(),
         Plugin::NodePorts => deleted.host_ports.iter().any(|port| pod.host_ports.iter().any(|wanted| wanted.conflicts(port))),
@@ -145,7 +146,7 @@ fn selects_any(terms: &[AffinityTerm], other: &PodInfo, namespaces: &Namespaces)
     terms.iter().any(|term| term.matches(other.namespace(), other.labels(), namespaces))
 }
 
-/// Whether one of the pod's hard spread constraints may count the other pod. Without its own, it has those of its profile.
+/// Whether one of the pod's hard spread constraints may count the other pod. A pod without any has its profile's defaults.
 fn is_counted(pod: &PodInfo, other: &PodInfo) -> bool {
     let hard = pod.spread.iter().filter(|constraint| constraint.when == WhenUnsatisfiable::DoNotSchedule);
     pod.namespace() == other.namespace()

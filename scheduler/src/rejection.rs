@@ -49,6 +49,11 @@ impl Rejection {
         Self { plugin, code, reasons: vec![reason.into()] }
     }
 
+    /// A rejection that preemption cannot lift.
+    pub fn unresolvable(plugin: Plugin, reason: impl Into<Cow<'static, str>>) -> Self {
+        Self::new(plugin, RejectionCode::UnschedulableAndUnresolvable, reason)
+    }
+
     pub fn missing_spread_label() -> Self {
         let reason = "node(s) didn't match pod topology spread constraints (missing required label)";
         Self::new(Plugin::PodTopologySpread, RejectionCode::UnschedulableAndUnresolvable, reason)

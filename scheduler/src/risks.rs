@@ -73,18 +73,21 @@ impl Cluster {
         let placed = self.placed_pods();
         let volumes = self.volumes_by_claim();
         let zones = self.zones.iter().map(|zone| &zone.status).filter(|zone| !zone.label.is_empty());
-        let report = |zone: &ZoneStatus| ZoneReport {
+        let reports = zones.map(|zone| ZoneReport {
             zone: zone.label.clone(),
             risks: self.quorum_risk(zone).into_iter().chain(self.pod_risks(&zone.label, &placed, &volumes)).collect(),
             slow_failover: zone.conditions.iter().find(|it| it.status == "False" && zone.nodes > 0).map(|it| it.message.clone()),
-        };
-        zones.map(report).collect()
+        });
+        reports.collect()
     }
 
     fn volumes_by_claim(&self) -> HashMap<ObjectKey, &PersistentVolume> {
         let by_name: HashMap<&str, &PersistentVolume> = self.volumes.iter().map(|it| (name(&it.metadata), it)).collect();
-        let volume = |claim: &PersistentVolumeClaim| by_name.get(claim.spec.as_ref()?.volume_name.as_deref()?).copied();
-        self.claims.iter().filter_map(|claim| Some((ObjectKey::of(claim), volume(claim)?))).collect()
+        let bound = self.claims.iter().filter_map(|claim| {
+            let volume_name = claim.spec.as_ref()?.volume_name.as_deref()?;
+            Some((ObjectKey::of(claim), *by_name.get(volume_name)?))
+        });
+        bound.collect()
     }
 
     fn quorum_risk(&self, zone: &ZoneStatus) -> Option<Risk> {
@@ -101,7 +104,7 @@ impl Cluster {
         let mut placed = Vec::new();
         for pod in self.pods.iter().filter(|pod| !matches!(phase(pod), "Succeeded" | "Failed")) {
             let Some(info) = PodInfo::new(pod, &profile) else { continue };
-            let Some(node) = info.required_node.as_deref().and_then(|node| nodes.get(node)) else { continue };
+            let Some(node) = info.node_name.as_deref().and_then(|node| nodes.get(node)) else { continue };
             let workload = if info.terminating { None } else { workload_of(pod) };
             placed.push(Placed { info: Arc::new(info), node, workload });
         }
@@ -143,28 +146,32 @@ impl Cluster {
             let Some(workload) = &pod.workload else { continue };
             let obstacle =
                 if self.is_tied_to_zone(pod, volumes) { Some(RiskKind::Volume) } else { replace(&pod.info, &mut forecast) };
-            for kind in obstacle.into_iter().chain((!surviving.contains(workload)).then_some(RiskKind::AllReplicas)) {
+            if let Some(kind) = obstacle {
                 *affected.entry((kind, workload)).or_default() += 1;
             }
+            if !surviving.contains(workload) {
+                *affected.entry((RiskKind::AllReplicas, workload)).or_default() += 1;
+            }
         }
-        let risk = |((kind, workload), pods): ((RiskKind, &str), usize)| Risk {
+        let risks = affected.into_iter().map(|((kind, workload), pods)| Risk {
             kind,
             subject: workload.to_owned(),
             message: describe(kind, pods),
-        };
-        affected.into_iter().map(risk).collect()
+        });
+        risks.collect()
     }
 
     fn is_tied_to_zone(&self, pod: &Placed<'_>, volumes: &HashMap<ObjectKey, &PersistentVolume>) -> bool {
-        let fits_elsewhere = |volume: &PersistentVolume| {
-            let required = volume.spec.as_ref().and_then(|spec| spec.node_affinity.as_ref()?.required.as_ref());
-            let Some(required) = required else { return true };
-            let terms: Vec<NodeTerm> = required.node_selector_terms.iter().map(NodeTerm::new).collect();
-            let mut others = self.nodes.iter().filter(|node| zone_label(node) != zone_label(pod.node));
-            others.any(|node| terms.iter().any(|term| term.matches(name(&node.metadata), node.labels())))
-        };
-        let keys = pod.info.claims.0.iter().map(|claim| claim.key(pod.info.namespace(), &pod.info.name));
-        keys.filter_map(|key| volumes.get(&key)).any(|volume| !fits_elsewhere(volume))
+        let zone = zone_label(pod.node);
+        pod.info.pvc_keys().filter_map(|key| volumes.get(&key)).any(|volume| !self.is_reachable_outside(volume, zone))
+    }
+
+    fn is_reachable_outside(&self, volume: &PersistentVolume, zone: &str) -> bool {
+        let required = volume.spec.as_ref().and_then(|spec| spec.node_affinity.as_ref()?.required.as_ref());
+        let Some(required) = required else { return true };
+        let terms: Vec<NodeTerm> = required.node_selector_terms.iter().map(NodeTerm::new).collect();
+        let mut others = self.nodes.iter().filter(|node| zone_label(node) != zone);
+        others.any(|node| terms.iter().any(|term| term.matches(name(&node.metadata), node.labels())))
     }
 }
 
@@ -183,8 +190,7 @@ fn describe(kind: RiskKind, pods: usize) -> String {
 
 /// Places a replacement of the pod, or returns why that fails. The forecast knows no claims of volumes or devices.
 fn replace(pod: &PodInfo, forecast: &mut Forecast) -> Option<RiskKind> {
-    let replacement =
-        PodInfo { required_node: None, claims: PodClaims::default(), devices: PodDevices::default(), ..pod.clone() };
+    let replacement = PodInfo { node_name: None, pvcs: PodClaims::default(), devices: PodDevices::default(), ..pod.clone() };
     if forecast.add_pod(&Arc::new(replacement.clone())) {
         return None;
     }

@@ -9,12 +9,12 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use crate::{
     cluster::Cluster,
-    devices::demand::Obstacle,
+    devices::demand::DeviceObstacle,
     diagnosis::Diagnosis,
     node::NodeIndex,
     plugins::{self, Filters},
     pod::PodInfo,
-    preemption::{PreemptionPlan, VictimSearch},
+    preemption::{PreemptionError, PreemptionPlan, VictimSearch},
     ranking::{Ranking, Rankings},
     rejection::{Plugin, RejectionCode},
     tallies::{
@@ -38,7 +38,7 @@ pub enum Decision {
 pub struct ScheduleAlgorithm {
     /// Breaks ties between nodes with the same score.
     rng: StdRng,
-    /// Where the next search for feasible nodes starts, so that in large clusters all nodes are considered in turn.
+    /// Where the next search for feasible nodes starts, so that in large clusters every node is considered eventually.
     next_start: usize,
     rankings: Rankings,
     domains: DomainCache,
@@ -79,20 +79,22 @@ impl ScheduleAlgorithm {
     /// As [`Self::schedule`], for a pod that may only use some nodes.
     pub fn schedule_among(&mut self, pod: &PodInfo, cluster: &Cluster, candidates: &[NodeIndex]) -> Decision {
         let filters = Filters::new(pod, cluster);
-        if let Some(obstacle) = filters.claim_obstacle() {
-            return Decision::Unschedulable(Diagnosis::of_claims(cluster.node_count(), obstacle));
+        if let Some(obstacle) = filters.volume_obstacle() {
+            return Decision::Unschedulable(Diagnosis::of_volumes(cluster.node_count(), obstacle));
         }
         if let Err(obstacle) = &filters.devices {
             let plugin = Plugin::DynamicResourcesPreFilter;
             return Decision::Unschedulable(Diagnosis::of_devices(cluster.node_count(), obstacle.clone(), plugin));
         }
-        let is_candidate = |index: &NodeIndex| candidates.len() == cluster.node_count() || candidates.contains(index);
-        let passes = |index: &NodeIndex| cluster.node(*index).is_some_and(|(node, spec)| filters.check(node, spec).is_ok());
-        let chosen = match cluster.nominated_node(&pod.uid).filter(is_candidate).filter(passes) {
-            Some(nominated) => Ok(nominated),
-            None => self.find_feasible_nodes(pod, &filters, cluster, candidates).map(|all| self.choose_best(pod, cluster, &all)),
-        };
-        decide(chosen, cluster)
+        // A pod that has preempted others takes its nominated node without scoring, if it fits there.
+        if let Some(nominated) = cluster.nominated_node(&pod.uid)
+            && (candidates.len() == cluster.node_count() || candidates.contains(&nominated))
+            && cluster.node(nominated).is_some_and(|(node, spec)| filters.check(node, spec).is_ok())
+        {
+            return decide(Ok(nominated), cluster);
+        }
+        let feasible = self.find_feasible_nodes(pod, &filters, cluster, candidates);
+        decide(feasible.map(|nodes| self.choose_best(pod, cluster, &nodes)), cluster)
     }
 
     fn find_feasible_nodes(
@@ -116,7 +118,7 @@ impl ScheduleAlgorithm {
             match filters.check(node, spec) {
                 Ok(()) => feasible.push(index),
                 Err(rejection) if rejection.code == RejectionCode::Error => {
-                    let obstacle = Obstacle::Error(rejection.reasons.concat());
+                    let obstacle = DeviceObstacle::Error(rejection.reasons.concat());
                     return Err(Diagnosis::of_devices(cluster.node_count(), obstacle, rejection.plugin));
                 }
                 Err(rejection) => diagnosis.add_rejection(index, &rejection),
@@ -146,23 +148,20 @@ impl ScheduleAlgorithm {
     }
 
     /// Finds pods to preempt for one that [`Self::schedule`] has just found unschedulable.
-    ///
-    /// # Errors
-    /// The reason why there is no plan. It follows `preemption:` in the pod's message.
     pub fn preempt(
         &mut self,
         pod: &Arc<PodInfo>,
         cluster: &mut Cluster,
         diagnosis: &Diagnosis,
-    ) -> Result<PreemptionPlan, String> {
+    ) -> Result<PreemptionPlan, PreemptionError> {
         if !pod.may_preempt {
-            return Err("not eligible due to preemptionPolicy=Never.".to_owned());
+            return Err(PreemptionError::PolicyNever);
         }
         if let Some(ranking) = self.ranking(pod, cluster) {
             return ranking.find_plan(cluster);
         }
         if waits_for_victims(pod, cluster, diagnosis) {
-            return Err("not eligible due to a terminating pod on the nominated node.".to_owned());
+            return Err(PreemptionError::VictimsTerminating);
         }
         let mut tallies = Tallies::new(filter_rules(pod, cluster), pod, cluster, &mut self.domains);
         VictimSearch::among(diagnosis.preemptible.iter().copied(), cluster).find_plan(pod, &mut tallies, cluster)

@@ -10,7 +10,7 @@ use trireme_primitives::selector::LabelSelector;
 
 use crate::{
     cluster::Cluster,
-    constraints::{InclusionPolicy, SpreadConstraint, WhenUnsatisfiable},
+    constraints::{InclusionPolicy, WhenUnsatisfiable},
     node::{HOSTNAME_LABEL, NodeSpec, NodeState, ZONE_LABEL},
     pod::PodInfo,
     pod_set::PodSet,
@@ -94,7 +94,7 @@ fn built_in_pods(pod: &PodInfo, cluster: &Cluster) -> Option<PodSet> {
     if pod.spread.is_empty() && pod.profile.default_spread.is_none() { siblings(pod, cluster) } else { None }
 }
 
-/// The pods that default constraints count: those of the same controller, or else of the same services.
+/// The pods that default constraints count: they have the same controller, or else the same services.
 fn siblings(pod: &PodInfo, cluster: &Cluster) -> Option<PodSet> {
     if let Some(controller) = &pod.controller {
         return Some(PodSet::Controller(Arc::clone(controller)));
@@ -114,21 +114,21 @@ fn selected(pod: &PodInfo, selectors: Vec<LabelSelector>) -> PodSet {
 
 /// The constraints of one kind that the pod lists, or else its profile.
 fn listed(pod: &PodInfo, cluster: &Cluster, when: WhenUnsatisfiable) -> Vec<Spread> {
-    let defaults = pod.profile.default_spread.as_ref().filter(|_| pod.spread.is_empty());
-    let constraints = || defaults.unwrap_or(&pod.spread).iter().filter(|constraint| constraint.when == when);
-    let keys: Arc<[Arc<str>]> = constraints().map(|constraint| Arc::clone(&constraint.topology_key)).collect();
-    let spread = |constraint: &SpreadConstraint| {
-        Some(Spread {
+    let defaults = if pod.spread.is_empty() { pod.profile.default_spread.as_ref() } else { None };
+    let constraints = defaults.unwrap_or(&pod.spread).iter().filter(|constraint| constraint.when == when);
+    let keys: Arc<[Arc<str>]> = constraints.clone().map(|constraint| Arc::clone(&constraint.topology_key)).collect();
+    let mut spreads = Vec::new();
+    for constraint in constraints {
+        let pods =
+            if defaults.is_some() { siblings(pod, cluster) } else { Some(selected(pod, vec![counted_by(&constraint.selector)])) };
+        let Some(pods) = pods else { continue };
+        spreads.push(Spread {
             topology_key: Arc::clone(&constraint.topology_key),
             max_skew: constraint.max_skew,
             min_domains: constraint.min_domains,
-            pods: if defaults.is_some() {
-                siblings(pod, cluster)?
-            } else {
-                selected(pod, vec![counted_by(&constraint.selector)])
-            },
+            pods,
             inclusion: Inclusion { affinity: constraint.node_affinity, taints: constraint.node_taints, keys: Arc::clone(&keys) },
-        })
-    };
-    constraints().filter_map(spread).collect()
+        });
+    }
+    spreads
 }

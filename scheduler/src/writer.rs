@@ -16,6 +16,7 @@ use trireme_placement::volumes::VolumeWrite;
 use trireme_primitives::clock::Clock;
 
 use crate::{
+    action::GroupCondition,
     claim_writer::{ClaimWriter, RETRY_DELAY, is_temporary, may_be_applied},
     config::SchedulerConfig,
     pod::PodInfo,
@@ -180,13 +181,16 @@ impl ApiWriter {
     }
 
     /// Writes the condition `PodGroupScheduled`.
-    pub async fn report_group(&self, group: &ObjectKey, result: Result<(), String>) {
-        let (status, reason) = if result.is_ok() { ("True", "Scheduled") } else { ("False", "Unschedulable") };
+    pub async fn report_group(&self, group: &ObjectKey, condition: GroupCondition) {
+        let (status, reason, message) = match condition {
+            GroupCondition::Scheduled => ("True", "Scheduled", String::new()),
+            GroupCondition::Unschedulable { message } => ("False", "Unschedulable", message),
+        };
         let patch = Patch::Strategic(json!({ "status": { "conditions": [{
             "type": "PodGroupScheduled",
             "status": status,
             "reason": reason,
-            "message": result.err().unwrap_or_default(),
+            "message": message,
             "lastTransitionTime": self.clock.now().to_string(),
         }] } }));
         let groups: Api<PodGroup> = Api::namespaced(self.client.clone(), &group.namespace);

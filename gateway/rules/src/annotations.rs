@@ -1,12 +1,12 @@
 //! Reads the annotations of ingress-nginx and the keys of its ConfigMap, and notes those that nothing has read.
 
-use std::{collections::BTreeMap, net::IpAddr, str::FromStr};
+use std::{collections::BTreeMap, fmt::Display, net::IpAddr, str::FromStr};
 
 use http::{HeaderName, HeaderValue};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use trireme_primitives::ip_cidr::IpCidr;
 
-use crate::{inert, variables};
+use crate::{error::ValueError, inert, variables};
 
 const PREFIX: &str = "nginx.ingress.kubernetes.io/";
 /// Other controllers. Their Ingresses come here too if they have no class.
@@ -140,13 +140,25 @@ impl<'a> Annotations<'a> {
     }
 
     /// An invalid value counts as a missing one, and is noted.
-    pub fn try_read<T>(&mut self, name: &str, parse: impl FnOnce(&'a str) -> Result<T, String>) -> Option<T> {
-        parse(self.text(name)?).map_err(|why| self.invalid(name, &why)).ok()
+    pub fn try_read<T, E: Display>(&mut self, name: &str, parse: impl FnOnce(&'a str) -> Result<T, E>) -> Option<T> {
+        match parse(self.text(name)?) {
+            Ok(value) => Some(value),
+            Err(error) => {
+                self.invalid(name, error);
+                None
+            }
+        }
     }
 
     /// `expected` describes valid values.
     pub fn read<T>(&mut self, name: &str, expected: &str, parse: impl FnOnce(&'a str) -> Option<T>) -> Option<T> {
-        self.try_read(name, |text| parse(text).ok_or_else(|| format!("{:?} is not {expected}", format!("{text:.100}"))))
+        let text = self.text(name)?;
+        let value = parse(text);
+        if value.is_none() {
+            let start = format!("{text:.100}");
+            self.invalid(name, format!("{start:?} is not {expected}"));
+        }
+        value
     }
 
     /// The spellings are those of Go's `strconv.ParseBool`, and nginx's.
@@ -213,7 +225,7 @@ impl<'a> Annotations<'a> {
         self.problems.iter().any(|problem| problem.closes)
     }
 
-    pub fn invalid(&mut self, name: &str, why: &str) {
+    pub fn invalid(&mut self, name: &str, why: impl Display) {
         let is_essential = ESSENTIAL.iter().any(|start| name.starts_with(start));
         let closes = (is_restricting(name) || is_essential) && !name.starts_with("limit-rate") && !name.ends_with("-code");
         let cause = format!("The {} is invalid: {why}", self.describe(name));
@@ -265,8 +277,8 @@ pub fn items(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Checks a text with variables that becomes the value of a header or a part of a URL.
-pub fn template(text: &str) -> Result<String, String> {
-    HeaderValue::try_from(text).map_err(|_| "it has a line break or another control character")?;
+pub fn template(text: &str) -> Result<String, ValueError> {
+    HeaderValue::try_from(text).map_err(|_| ValueError::ControlCharacter)?;
     variables::parse(text).map(|_| text.to_owned())
 }
 

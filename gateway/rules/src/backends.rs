@@ -4,6 +4,7 @@ use k8s_openapi::api::core::v1 as core;
 use trireme_controlloop::{ObjectKey, meta::annotation};
 
 use crate::{
+    error::ReferenceError,
     inputs::Inputs,
     table::{ServicePort, Upstream},
 };
@@ -31,9 +32,12 @@ pub fn external_name<'a>(inputs: &'a Inputs, key: &ObjectKey) -> Option<&'a str>
     spec.external_name.as_deref()
 }
 
-/// The error is a sentence for a status or an event.
-pub fn service_port<'a>(inputs: &'a Inputs, key: &ObjectKey, port: PortReference<'_>) -> Result<&'a core::ServicePort, String> {
-    let service = inputs.services.get(key).ok_or_else(|| format!("the Service {key} does not exist"))?;
+pub fn service_port<'a>(
+    inputs: &'a Inputs,
+    key: &ObjectKey,
+    port: PortReference<'_>,
+) -> Result<&'a core::ServicePort, ReferenceError> {
+    let service = inputs.services.get(key).ok_or_else(|| ReferenceError::NotFound { kind: "Service", key: key.clone() })?;
     let is_meant = |candidate: &&core::ServicePort| match port {
         PortReference::Number(number) => i64::from(candidate.port) == number,
         PortReference::Name(name) => candidate.name.as_deref() == Some(name),
@@ -42,17 +46,16 @@ pub fn service_port<'a>(inputs: &'a Inputs, key: &ObjectKey, port: PortReference
     let ports = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
     let mut tcp_ports = ports.filter(|port| port.protocol.as_deref().is_none_or(|protocol| protocol == "TCP"));
     tcp_ports.find(is_meant).ok_or_else(|| match port {
-        PortReference::Number(number) => format!("the Service {key} has no TCP port {number}"),
-        PortReference::Name(name) => format!("the Service {key} has no TCP port with the name {name:?}"),
-        PortReference::First => format!("the Service {key} has no TCP port"),
+        PortReference::Number(number) => ReferenceError::PortNumberNotFound { service: key.clone(), number },
+        PortReference::Name(name) => ReferenceError::PortNameNotFound { service: key.clone(), name: name.to_owned() },
+        PortReference::First => ReferenceError::NoTcpPort(key.clone()),
     })
 }
 
-/// The error is a sentence for a status or an event.
-pub fn upstream(inputs: &Inputs, key: &ObjectKey, port: PortReference<'_>) -> Result<Upstream, String> {
+pub fn upstream(inputs: &Inputs, key: &ObjectKey, port: PortReference<'_>) -> Result<Upstream, ReferenceError> {
     // Its name could lead into any namespace (CVE-2021-25740).
     if external_name(inputs, key).is_some() {
-        return Err(format!("the Service {key} has the type ExternalName; give it an EndpointSlice instead"));
+        return Err(ReferenceError::ExternalNameForbidden(key.clone()));
     }
     let found = service_port(inputs, key, port)?;
     let zone_setting = inputs.services.get(key).and_then(|service| annotation(&service.metadata, PREFER_ZONE));

@@ -14,7 +14,7 @@ use trireme_controlloop::{
 };
 use trireme_primitives::names::is_dns1035_label;
 
-use crate::{inputs::Inputs, names::FIRST_GATEWAY_PORT, subject::Subject, table::Port};
+use crate::{error::FrontError, inputs::Inputs, names::FIRST_GATEWAY_PORT, subject::Subject, table::Port};
 
 /// On a class: the ports that its fronts may take on the nodes, separated by commas. If it is empty, they get load balancers.
 pub const HOST_PORTS: &str = "trireme.io/host-ports";
@@ -49,12 +49,12 @@ pub enum Address {
 impl Front {
     /// # Errors
     /// When an annotation of the class is invalid or excludes the owner, or another Service has the name.
-    pub(crate) fn new(service: ObjectKey, owner: Subject, class: &ObjectMeta, inputs: &Inputs) -> Result<Front, String> {
+    pub(crate) fn new(service: ObjectKey, owner: Subject, class: &ObjectMeta, inputs: &Inputs) -> Result<Front, FrontError> {
         // The Service of an earlier owner with the same name is about to be deleted.
         let is_own =
             |found: &Service| controller_of(&found.metadata).is_some_and(|it| it.kind == owner.kind && it.name == owner.name);
         if inputs.services.get(&service).is_some_and(|found| !is_own(found)) {
-            return Err(format!("the Service {service} exists and belongs to something else; delete it, or use another name"));
+            return Err(FrontError::ServiceNameTaken(service));
         }
         let host_ports = match annotation(class, HOST_PORTS).map(str::trim) {
             None if inputs.has_load_balancers => None,
@@ -62,14 +62,14 @@ impl Front {
             Some("") => None,
             Some(list) => {
                 let ports: Result<_, _> = list.split(',').map(|port| port.trim().parse()).collect();
-                Some(ports.map_err(|_| format!("the class has the annotation {HOST_PORTS}: {list:?}; write it as \"80,443\""))?)
+                Some(ports.map_err(|_| FrontError::InvalidHostPorts(list.to_owned()))?)
             }
         };
         if let (Some(_), Some(namespace), Some(allowed)) =
             (&host_ports, &owner.namespace, annotation(class, HOST_PORT_NAMESPACES))
             && !allowed.split(',').any(|name| name.trim() == namespace)
         {
-            return Err(format!("the annotation {HOST_PORT_NAMESPACES} of the class keeps this namespace off the nodes' ports"));
+            return Err(FrontError::NamespaceNotAllowed);
         }
         Ok(Front {
             service,
@@ -146,23 +146,21 @@ impl Ports {
     }
 
     /// Adds a port to a front.
-    pub fn open(&mut self, front: &mut Front, public: u16) -> Result<Port, String> {
+    pub fn open(&mut self, front: &mut Front, public: u16) -> Result<Port, FrontError> {
         let name = front.service.to_string();
         if let Some(allowed) = &front.host_ports {
             if !allowed.contains(&public) || public >= FIRST_GATEWAY_PORT {
-                return Err(format!("the annotation {HOST_PORTS} of the class does not allow port {public} of the nodes"));
+                return Err(FrontError::HostPortNotAllowed(public));
             }
             let holder = self.on_host.entry(public).or_insert_with(|| name.clone());
             if *holder != name {
-                return Err(format!(
-                    "port {public} of the nodes belongs to {holder}; a pool for load balancers gives each its own address"
-                ));
+                return Err(FrontError::HostPortTaken { port: public, holder: holder.clone() });
             }
         }
         let key = (name.clone(), public);
         let internal = match self.internal.get(&key) {
             Some(internal) => *internal,
-            None => self.free_port(&key).ok_or_else(|| "the gateway has no free port".to_owned())?,
+            None => self.free_port(&key).ok_or(FrontError::NoFreePort)?,
         };
         self.internal.insert(key, internal);
         self.taken.insert(internal);

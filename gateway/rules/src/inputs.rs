@@ -21,7 +21,13 @@ use serde::Deserialize;
 use trireme_controlloop::{ObjectKey, summary_of};
 use trireme_x509::Roots;
 
-use crate::{claims::Claims, keys, kinds::Object, table::Certificate};
+use crate::{
+    claims::Claims,
+    error::{CertificateError, ReferenceError},
+    keys,
+    kinds::Object,
+    table::Certificate,
+};
 
 /// The keys of Secrets and ConfigMaps that routes read.
 const KEPT_KEYS: [&str; 5] = ["tls.crt", "tls.key", "ca.crt", "ca.crl", "auth"];
@@ -106,7 +112,7 @@ fn identity(metadata: ObjectMeta) -> ObjectMeta {
 pub struct SecretSummary {
     metadata: ObjectMeta,
     texts: BTreeMap<String, String>,
-    certificate: OnceLock<Result<Named, String>>,
+    certificate: OnceLock<Result<Named, CertificateError>>,
 }
 
 summary_of!(SecretSummary, Secret);
@@ -143,27 +149,30 @@ impl SecretSummary {
         &self.texts
     }
 
-    fn read_certificate(&self) -> Result<Named, String> {
-        let text = |key: &str| self.texts.get(key).map(String::as_str).ok_or_else(|| format!("it has no key {key}"));
-        let certificate = Certificate { chain: text("tls.crt")?.into(), key: text("tls.key")?.into() };
+    fn required_text(&self, key: &'static str) -> Result<&str, CertificateError> {
+        self.texts.get(key).map(String::as_str).ok_or(CertificateError::MissingEntry(key))
+    }
+
+    fn read_certificate(&self) -> Result<Named, CertificateError> {
+        let certificate =
+            Certificate { chain: self.required_text("tls.crt")?.into(), key: self.required_text("tls.key")?.into() };
         if certificate.chain.len() + certificate.key.len() > CERTIFICATE_LIMIT_BYTES {
-            return Err(format!("its certificate and key have more than {CERTIFICATE_LIMIT_BYTES} bytes"));
+            return Err(CertificateError::TooLarge { limit_bytes: CERTIFICATE_LIMIT_BYTES });
         }
         let names = keys::names(&keys::load(&certificate)?.cert[0]).into();
         Ok(Named { certificate, names })
     }
 }
 
-/// Each error is a sentence for a status or an event.
 impl Lookup<SecretSummary> {
-    pub(crate) fn existing(&self, key: &ObjectKey) -> Result<&SecretSummary, String> {
-        self.get(key).ok_or_else(|| format!("the Secret {key} does not exist"))
+    pub(crate) fn existing(&self, key: &ObjectKey) -> Result<&SecretSummary, ReferenceError> {
+        self.get(key).ok_or_else(|| ReferenceError::NotFound { kind: "Secret", key: key.clone() })
     }
 
-    pub(crate) fn certificate(&self, key: &ObjectKey) -> Result<Named, String> {
+    pub(crate) fn certificate(&self, key: &ObjectKey) -> Result<Named, ReferenceError> {
         let secret = self.existing(key)?;
         let read = secret.certificate.get_or_init(|| secret.read_certificate());
-        read.clone().map_err(|why| format!("the Secret {key} cannot be used: {why}"))
+        read.clone().map_err(|cause| ReferenceError::UnusableCertificate { secret: key.clone(), cause })
     }
 }
 
@@ -199,10 +208,11 @@ impl From<ConfigMap> for ConfigMapSummary {
 }
 
 impl Lookup<ConfigMapSummary> {
-    /// The error is a sentence for a status or an event.
-    pub(crate) fn entries(&self, key: &ObjectKey) -> Result<&BTreeMap<String, String>, String> {
-        let map = self.get(key).ok_or_else(|| format!("the ConfigMap {key} does not exist"))?;
-        map.entries.as_ref().ok_or_else(|| format!("the ConfigMap {key} has more than {SETTINGS_LIMIT_BYTES} bytes"))
+    pub(crate) fn entries(&self, key: &ObjectKey) -> Result<&BTreeMap<String, String>, ReferenceError> {
+        let map = self.get(key).ok_or_else(|| ReferenceError::NotFound { kind: "ConfigMap", key: key.clone() })?;
+        map.entries
+            .as_ref()
+            .ok_or_else(|| ReferenceError::ConfigMapTooLarge { key: key.clone(), limit_bytes: SETTINGS_LIMIT_BYTES })
     }
 }
 

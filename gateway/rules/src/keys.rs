@@ -9,16 +9,14 @@ use rustls::{
 use trireme_x509::private_key::{self, KeyError};
 use x509_parser::{certificate::X509Certificate, extensions::GeneralName, prelude::FromDer};
 
-use crate::table::Certificate;
+use crate::{error::CertificateError, table::Certificate};
 
-/// # Errors
-/// A sentence about the Secret.
-pub fn load(certificate: &Certificate) -> Result<CertifiedKey, String> {
+pub fn load(certificate: &Certificate) -> Result<CertifiedKey, CertificateError> {
     private_key::with_chain(&certificate.chain, &certificate.key).map_err(|error| match error {
-        KeyError::NoCertificate => "its tls.crt has no readable certificate in PEM".to_owned(),
-        KeyError::NoKey => "its tls.key has no private key in PEM, or the key has a password".to_owned(),
-        KeyError::Mismatch => "its key does not belong to its first certificate".to_owned(),
-        KeyError::Unsupported => error.to_string(),
+        KeyError::NoCertificate => CertificateError::NoCertificate,
+        KeyError::NoKey => CertificateError::NoPrivateKey,
+        KeyError::Mismatch => CertificateError::KeyMismatch,
+        KeyError::Unsupported => CertificateError::UnsupportedKey,
     })
 }
 

@@ -14,6 +14,7 @@ mod backends;
 mod ciphers;
 pub mod claims;
 mod compatibility;
+pub mod error;
 pub mod front;
 mod gateway_api;
 mod inert;

@@ -4,6 +4,8 @@ use std::ops::Range;
 
 use regex::bytes::{Regex, RegexBuilder};
 
+use crate::error::RegexError;
+
 /// The limits of one regular expression. Those of real routes need a tenth.
 const REGEX_LIMIT_BYTES: usize = 256 * 1024;
 const REGEX_CACHE_BYTES: usize = 64 * 1024;
@@ -13,12 +15,9 @@ const BACKTRACKING_LIMIT_BYTES: usize = 8 * 1024;
 const OPERATORS: &str = "\\.+*?()|[]{}^$";
 
 /// The time that such an expression needs is linear in the text.
-///
-/// # Errors
-/// One line that says what is wrong with it.
-pub fn regex(pattern: &str) -> Result<Regex, String> {
+pub fn regex(pattern: &str) -> Result<Regex, RegexError> {
     let built = RegexBuilder::new(pattern).unicode(false).size_limit(REGEX_LIMIT_BYTES).dfa_size_limit(REGEX_CACHE_BYTES).build();
-    built.map_err(|error| error.to_string().lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned())
+    built.map_err(RegexError)
 }
 
 /// The expression of a path. That of an Ingress may use PCRE's look-around and backreferences.
@@ -32,9 +31,7 @@ pub enum PathRegex {
 pub struct TooComplex;
 
 impl PathRegex {
-    /// # Errors
-    /// One line that says what is wrong with it.
-    pub fn new(pattern: &str) -> Result<PathRegex, String> {
+    pub fn new(pattern: &str) -> Result<PathRegex, RegexError> {
         regex(pattern).map(PathRegex::Linear).or_else(|why| {
             let mut builder = fancy_regex::RegexBuilder::new(pattern);
             builder.bytes_mode(fancy_regex::BytesMode::Ascii).backtrack_limit(BACKTRACKING_LIMIT_STEPS);

@@ -1,5 +1,7 @@
 //! Texts with nginx's variables, such as `https://$host$request_uri`. The leader checks them, and the proxy fills them in.
 
+use crate::error::ValueError;
+
 /// The variables that differ between the paths of an Ingress. A rule that uses them has their values.
 pub const OF_ENTRY: [&str; 3] = ["service_name", "service_port", "location_path"];
 
@@ -51,9 +53,7 @@ pub enum Variable {
     Parameter(String),
 }
 
-/// # Errors
-/// One line that names a variable that the gateway does not have.
-pub fn parse(template: &str) -> Result<Vec<Part>, String> {
+pub fn parse(template: &str) -> Result<Vec<Part>, ValueError> {
     let mut parts = Vec::new();
     let mut rest = template;
     while let Some((text, after)) = rest.split_once('$') {
@@ -62,7 +62,7 @@ pub fn parse(template: &str) -> Result<Vec<Part>, String> {
         }
         let name;
         (name, rest) = split_name(after);
-        parts.push(part(name).ok_or_else(|| format!("the gateway does not support the variable ${name:.40}"))?);
+        parts.push(part(name).ok_or_else(|| ValueError::UnknownVariable(name.to_owned()))?);
     }
     if !rest.is_empty() {
         parts.push(Part::Text(rest.to_owned()));
@@ -135,7 +135,7 @@ mod tests {
         assert_eq!(parse("${HOST}x$host-y").unwrap()[1..], [text("x"), Part::Variable(Variable::Hostname), text("-y")]);
         assert_eq!(parse("$http_x_a").unwrap(), [Part::Variable(Variable::Header("x-a".to_owned()))]);
         for unknown in ["$", "$hostx", "${host", "$0", "$http_", "$ä"] {
-            assert!(parse(unknown).is_err(), "{unknown}");
+            assert!(matches!(parse(unknown), Err(ValueError::UnknownVariable(_))), "{unknown}");
         }
     }
 }

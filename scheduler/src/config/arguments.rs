@@ -8,12 +8,13 @@ use serde_json::{Map, Value};
 use trireme_placement::nodes::{LabelMap, NodeAffinity};
 use trireme_primitives::duration;
 
+use super::ArgumentsError;
 use crate::{
     constraints::SpreadConstraint,
     profile::{Profile, ScoringStrategy},
 };
 
-pub fn apply(plugin: &str, mut arguments: Map<String, Value>, profile: &mut Profile) -> Result<(), String> {
+pub fn apply(plugin: &str, mut arguments: Map<String, Value>, profile: &mut Profile) -> Result<(), ArgumentsError> {
     arguments.retain(|name, _| name != "apiVersion" && name != "kind");
     match plugin {
         "DefaultPreemption" => decode::<Preemption>(arguments)?.apply(profile),
@@ -24,16 +25,16 @@ pub fn apply(plugin: &str, mut arguments: Map<String, Value>, profile: &mut Prof
         "NodeResourcesFit" => decode::<Fit>(arguments)?.apply(profile),
         "PodTopologySpread" => decode::<Spread>(arguments)?.apply(profile),
         "VolumeBinding" => decode::<VolumeBinding>(arguments)?.apply(profile),
-        _ => Err("there are no arguments for this plugin".to_owned()),
+        _ => Err(ArgumentsError::PluginHasNone),
     }
 }
 
-fn decode<T: DeserializeOwned>(arguments: Map<String, Value>) -> Result<T, String> {
-    serde_json::from_value(Value::Object(arguments)).map_err(|error| error.to_string())
+fn decode<T: DeserializeOwned>(arguments: Map<String, Value>) -> Result<T, ArgumentsError> {
+    serde_json::from_value(Value::Object(arguments)).map_err(ArgumentsError::Malformed)
 }
 
-fn require(condition: bool, message: &str) -> Result<(), String> {
-    if condition { Ok(()) } else { Err(message.to_owned()) }
+fn require(condition: bool, rule: &'static str) -> Result<(), ArgumentsError> {
+    if condition { Ok(()) } else { Err(ArgumentsError::Invalid(rule)) }
 }
 
 #[derive(Deserialize)]
@@ -44,7 +45,7 @@ struct Preemption {
 }
 
 impl Preemption {
-    fn apply(self, profile: &mut Profile) -> Result<(), String> {
+    fn apply(self, profile: &mut Profile) -> Result<(), ArgumentsError> {
         let Some(limit) = &mut profile.preemption else { return Ok(()) };
         limit.percentage = self.min_candidate_nodes_percentage.unwrap_or(limit.percentage);
         limit.absolute = self.min_candidate_nodes_absolute.unwrap_or(limit.absolute);
@@ -62,7 +63,7 @@ struct InterPodAffinity {
 }
 
 impl InterPodAffinity {
-    fn apply(self, profile: &mut Profile) -> Result<(), String> {
+    fn apply(self, profile: &mut Profile) -> Result<(), ArgumentsError> {
         profile.hard_pod_affinity_weight = self.hard_pod_affinity_weight.unwrap_or(profile.hard_pod_affinity_weight);
         profile.ignores_preferred_terms_of_existing_pods = self.ignore_preferred_terms_of_existing_pods;
         require((0..=100).contains(&profile.hard_pod_affinity_weight), "hardPodAffinityWeight must be from 0 to 100")
@@ -76,7 +77,7 @@ struct AddedAffinity {
 }
 
 impl AddedAffinity {
-    fn apply(self, profile: &mut Profile) -> Result<(), String> {
+    fn apply(self, profile: &mut Profile) -> Result<(), ArgumentsError> {
         let affinity = core::Affinity { node_affinity: self.added_affinity, ..core::Affinity::default() };
         profile.added_affinity = NodeAffinity::new(&core::PodSpec { affinity: Some(affinity), ..core::PodSpec::default() });
         let mut weights = profile.added_affinity.preferred.iter().map(|(weight, _)| weight);
@@ -100,7 +101,7 @@ struct Balance {
 }
 
 impl Balance {
-    fn apply(self, profile: &mut Profile) -> Result<(), String> {
+    fn apply(self, profile: &mut Profile) -> Result<(), ArgumentsError> {
         require(self.resources.iter().all(|resource| resource.weight <= 1), "the weight of each resource must be 1")?;
         if !self.resources.is_empty() {
             profile.balanced_resources = self.resources.into_iter().map(|resource| resource.name).collect();
@@ -149,9 +150,10 @@ struct Point {
 }
 
 impl Fit {
-    fn apply(self, profile: &mut Profile) -> Result<(), String> {
+    fn apply(self, profile: &mut Profile) -> Result<(), ArgumentsError> {
         let Strategy { name, resources, requested_to_capacity_ratio: Ratio { shape } } = self.scoring_strategy;
-        (profile.ignored_resources, profile.ignored_resource_groups) = (self.ignored_resources, self.ignored_resource_groups);
+        profile.ignored_resources = self.ignored_resources;
+        profile.ignored_resource_groups = self.ignored_resource_groups;
         require(resources.iter().all(|resource| resource.weight <= 100), "the weight of a resource must be from 1 to 100")?;
         if !resources.is_empty() {
             profile.scored_resources = resources.into_iter().map(|it| (it.name, it.weight.max(1).into())).collect();
@@ -187,7 +189,7 @@ enum Defaulting {
 }
 
 impl Spread {
-    fn apply(self, profile: &mut Profile) -> Result<(), String> {
+    fn apply(self, profile: &mut Profile) -> Result<(), ArgumentsError> {
         if self.defaulting_type == Defaulting::System {
             return require(self.default_constraints.is_empty(), "defaultConstraints need defaultingType List");
         }
@@ -210,7 +212,7 @@ struct VolumeBinding {
 }
 
 impl VolumeBinding {
-    fn apply(self, profile: &mut Profile) -> Result<(), String> {
+    fn apply(self, profile: &mut Profile) -> Result<(), ArgumentsError> {
         if let Some(seconds) = self.bind_timeout_seconds {
             profile.bind_timeout = Duration::from_secs(seconds.into());
         }
@@ -226,7 +228,7 @@ struct DynamicResources {
 }
 
 impl DynamicResources {
-    fn apply(self, profile: &mut Profile) -> Result<(), String> {
+    fn apply(self, profile: &mut Profile) -> Result<(), ArgumentsError> {
         require(
             self.filter_timeout.is_none(),
             "remove filterTimeout: the search for devices is limited by its steps, not by time",
@@ -234,7 +236,8 @@ impl DynamicResources {
         if let Some(text) = self.binding_timeout {
             let timeout = duration::parse(&text).and_then(|timeout| Duration::try_from(timeout).ok());
             let timeout = timeout.filter(|timeout| timeout.as_secs() >= 1);
-            profile.device_binding_timeout = timeout.ok_or("bindingTimeout must be a duration of at least 1s")?;
+            profile.device_binding_timeout =
+                timeout.ok_or(ArgumentsError::Invalid("bindingTimeout must be a duration of at least 1s"))?;
         }
         Ok(())
     }

@@ -8,14 +8,14 @@ use serde_json::{Map, Value};
 use trireme_text::yaml;
 
 use super::{
-    arguments,
+    ConfigError, ProfileError, SettingError, arguments,
     plugin_sets::PluginSets,
     settings::{Backoff, SchedulerConfig},
 };
 use crate::profile::Profile;
 
-const API_VERSION: &str = "kubescheduler.config.k8s.io/v1";
-const KIND: &str = "KubeSchedulerConfiguration";
+pub(super) const API_VERSION: &str = "kubescheduler.config.k8s.io/v1";
+pub(super) const KIND: &str = "KubeSchedulerConfiguration";
 /// The built-in scheduler has no process, connection or election of its own.
 const PROCESS_SETTINGS: [&str; 6] = [
     "clientConnection",
@@ -62,20 +62,20 @@ impl SchedulerConfig {
     ///
     /// # Errors
     /// One line that names the wrong field.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let file = yaml::from_str(text).map_err(|error| error.to_string())?;
-        Self::from_file(file).map_err(|why| yaml::with_line(text, why))
+    pub fn parse(text: &str) -> Result<Self, ConfigError> {
+        let file = yaml::from_str(text).map_err(ConfigError::Syntax)?;
+        Self::from_file(file).map_err(|cause| ConfigError::Setting { message: yaml::with_line(text, cause.to_string()), cause })
     }
 
-    fn from_file(mut file: File) -> Result<Self, String> {
+    fn from_file(mut file: File) -> Result<Self, SettingError> {
         if (file.api_version.as_str(), file.kind.as_str()) != (API_VERSION, KIND) {
-            return Err(format!("expected apiVersion {API_VERSION} and kind {KIND}"));
+            return Err(SettingError::WrongKind);
         }
         if let Some(unknown) = file.others.keys().find(|name| !PROCESS_SETTINGS.contains(&name.as_str())) {
-            return Err(format!("{unknown}: unknown field"));
+            return Err(SettingError::UnknownField(unknown.clone()));
         }
         if !file.extenders.is_empty() {
-            return Err("extenders are not supported; run kube-scheduler under another schedulerName for their pods".to_owned());
+            return Err(SettingError::Extenders);
         }
         if file.profiles.is_empty() {
             file.profiles.push(ProfileEntry::default());
@@ -84,9 +84,9 @@ impl SchedulerConfig {
         let mut names = BTreeSet::new();
         for (position, entry) in file.profiles.iter().enumerate() {
             let profile =
-                entry.profile(file.percentage_of_nodes_to_score).map_err(|why| format!("profiles[{position}].{why}"))?;
+                entry.profile(file.percentage_of_nodes_to_score).map_err(|cause| SettingError::Profile { position, cause })?;
             if profile.name.is_empty() || !names.insert(profile.name.clone()) {
-                return Err(format!("profiles[{position}].schedulerName: each profile needs a unique name"));
+                return Err(SettingError::Profile { position, cause: ProfileError::NameNotUnique });
             }
             profiles.push(Arc::new(profile));
         }
@@ -94,32 +94,36 @@ impl SchedulerConfig {
     }
 }
 
+fn seconds_or(seconds: Option<u32>, default: Duration) -> Duration {
+    seconds.map_or(default, |seconds| Duration::from_secs(seconds.into()))
+}
+
 impl File {
-    fn backoff(&self) -> Result<Backoff, String> {
-        let or = |seconds: Option<u32>, default| seconds.map_or(default, |seconds| Duration::from_secs(seconds.into()));
-        let initial = or(self.pod_initial_backoff_seconds, Backoff::default().initial);
-        let max = or(self.pod_max_backoff_seconds, Backoff::default().max);
+    fn backoff(&self) -> Result<Backoff, SettingError> {
+        let initial = seconds_or(self.pod_initial_backoff_seconds, Backoff::default().initial);
+        let max = seconds_or(self.pod_max_backoff_seconds, Backoff::default().max);
         if initial.is_zero() || initial > max {
-            return Err("podInitialBackoffSeconds must be from 1 to podMaxBackoffSeconds".to_owned());
+            return Err(SettingError::BackoffOutOfRange);
         }
         Ok(Backoff { initial, max })
     }
 }
 
 impl ProfileEntry {
-    fn profile(&self, percentage_of_nodes_to_score: usize) -> Result<Profile, String> {
+    fn profile(&self, percentage_of_nodes_to_score: usize) -> Result<Profile, ProfileError> {
         let mut profile = Profile::default();
         if let Some(name) = &self.scheduler_name {
             profile.name.clone_from(name);
         }
         profile.percentage_of_nodes_to_score = self.percentage_of_nodes_to_score.unwrap_or(percentage_of_nodes_to_score);
         if profile.percentage_of_nodes_to_score > 100 {
-            return Err("percentageOfNodesToScore: must be from 0 to 100".to_owned());
+            return Err(ProfileError::PercentageOutOfRange);
         }
         for PluginConfig { name, args } in &self.plugin_config {
-            arguments::apply(name, args.clone(), &mut profile).map_err(|why| format!("pluginConfig[{name}]: {why}"))?;
+            arguments::apply(name, args.clone(), &mut profile)
+                .map_err(|cause| ProfileError::Arguments { plugin: name.clone(), cause })?;
         }
-        self.plugins.apply(&mut profile).map_err(|why| format!("plugins.{why}"))?;
+        self.plugins.apply(&mut profile)?;
         Ok(profile)
     }
 }
@@ -129,13 +133,13 @@ mod tests {
     use super::*;
     use crate::rejection::Plugin;
 
-    fn parse(fields: &str) -> Result<SchedulerConfig, String> {
+    fn parse(fields: &str) -> Result<SchedulerConfig, ConfigError> {
         SchedulerConfig::parse(&format!("apiVersion: {API_VERSION}\nkind: {KIND}\n{fields}"))
     }
 
     #[test]
     fn an_empty_file_has_the_defaults() {
-        assert_eq!(parse("leaderElection: {leaderElect: false}"), Ok(SchedulerConfig::default()));
+        assert_eq!(parse("leaderElection: {leaderElect: false}").unwrap(), SchedulerConfig::default());
     }
 
     #[test]
@@ -170,9 +174,9 @@ mod tests {
             (with_args("NodeResourcesFit", "{scoringStrategy: {type: RequestedToCapacityRatio}}"), "needs a shape"),
             (with_args("PodTopologySpread", "{defaultConstraints: [{topologyKey: a}]}"), "need defaultingType List"),
         ] {
-            let error = parse(&fields).unwrap_err();
+            let error = parse(&fields).unwrap_err().to_string();
             assert!(error.contains(expected) && !error.contains('\n'), "{fields}: {error}");
         }
-        assert!(SchedulerConfig::parse("kind: Pod").unwrap_err().starts_with("expected apiVersion"));
+        assert!(SchedulerConfig::parse("kind: Pod").unwrap_err().to_string().starts_with("expected apiVersion"));
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
+use super::ProfileError;
 use crate::{profile::Profile, rejection::Plugin};
 
 const MULTI_POINT: &str = "multiPoint";
@@ -52,14 +53,22 @@ struct Entry {
     weight: u16,
 }
 
+fn is_known_plugin(plugin: &str) -> bool {
+    FILTERS.iter().any(|(name, _)| *name == plugin)
+        || REQUIRED.iter().any(|(name, _)| *name == plugin)
+        || OTHERS.split(' ').any(|name| name == plugin)
+}
+
 impl PluginSets {
-    pub fn apply(&self, profile: &mut Profile) -> Result<(), String> {
+    pub fn apply(&self, profile: &mut Profile) -> Result<(), ProfileError> {
         self.check_names()?;
         if let Some((name, point)) = REQUIRED.into_iter().find(|(name, point)| !self.runs(name, point)) {
-            return Err(format!("{point}: {name} cannot be disabled"));
+            return Err(ProfileError::RequiredPluginDisabled { point, plugin: name });
         }
         profile.disabled_filters = FILTERS.iter().filter(|(name, _)| !self.runs(name, "filter")).map(|(_, it)| *it).collect();
-        profile.preemption = profile.preemption.filter(|_| self.runs("DefaultPreemption", "postFilter"));
+        if !self.runs("DefaultPreemption", "postFilter") {
+            profile.preemption = None;
+        }
         let weights = &mut profile.weights;
         for (name, weight) in [
             ("TaintToleration", &mut weights.taint_toleration),
@@ -76,15 +85,14 @@ impl PluginSets {
         Ok(())
     }
 
-    fn check_names(&self) -> Result<(), String> {
-        let known = || FILTERS.iter().map(|(name, _)| *name).chain(REQUIRED.map(|(name, _)| name)).chain(OTHERS.split(' '));
+    fn check_names(&self) -> Result<(), ProfileError> {
         for (point, set) in &self.0 {
             if !EXTENSION_POINTS.split(' ').any(|known| known == point) {
-                return Err(format!("{point}: there is no such extension point"));
+                return Err(ProfileError::UnknownExtensionPoint(point.clone()));
             }
             let mut named = set.enabled.iter().chain(set.disabled.iter().filter(|entry| entry.name != "*"));
-            if let Some(unknown) = named.find(|entry| !known().any(|name| name == entry.name)) {
-                return Err(format!("{point}: there is no plugin {}", unknown.name));
+            if let Some(unknown) = named.find(|entry| !is_known_plugin(&entry.name)) {
+                return Err(ProfileError::UnknownPlugin { point: point.clone(), plugin: unknown.name.clone() });
             }
         }
         Ok(())
@@ -97,8 +105,11 @@ impl PluginSets {
     /// Zero if the plugin is disabled at this point, and `None` if no set mentions it.
     fn weight(&self, plugin: &str, point: &str) -> Option<i64> {
         [point, MULTI_POINT].into_iter().filter_map(|point| self.0.get(point)).find_map(|set| {
-            let enabled = set.enabled.iter().find(|entry| entry.name == plugin).map(|entry| i64::from(entry.weight.max(1)));
-            enabled.or_else(|| set.disabled.iter().any(|entry| entry.name == plugin || entry.name == "*").then_some(0))
+            if let Some(entry) = set.enabled.iter().find(|entry| entry.name == plugin) {
+                return Some(i64::from(entry.weight.max(1)));
+            }
+            let is_disabled = set.disabled.iter().any(|entry| entry.name == plugin || entry.name == "*");
+            is_disabled.then_some(0)
         })
     }
 }

@@ -6,7 +6,7 @@ use crate::profile::Profile;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SchedulerConfig {
-    /// Only pods whose `schedulerName` is that of a profile are scheduled.
+    /// Only pods whose `schedulerName` names a profile are scheduled.
     pub profiles: Vec<Arc<Profile>>,
     pub backoff: Backoff,
     /// Whether the API has PodGroups.

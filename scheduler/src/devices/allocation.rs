@@ -1,4 +1,4 @@
-//! Turns the devices that the search has found into the writes for a pod's claims.
+//! Converts the devices that the search has found into the writes for a pod's claims.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -22,12 +22,13 @@ use super::{
 };
 use crate::{node::NodeSpec, pod::PodInfo};
 
-/// One write for each claim of the pod. `solution` is that for the demand's tasks on this node.
-pub fn claim_writes(
+/// One write for each claim of the pod. `solution` must solve the demand's tasks on this node.
+pub fn resource_claim_writes(
     pod: &PodInfo,
     demand: &Demand,
     solution: &Solution<'_>,
-    (node, spec): (&str, &NodeSpec),
+    node: &str,
+    spec: &NodeSpec,
     rng: &mut StdRng,
 ) -> Vec<ClaimWrite> {
     let mut new_claims: Vec<_> = demand.pending.iter().map(|pending| (Arc::clone(&pending.claim), Vec::new())).collect();
@@ -78,19 +79,20 @@ fn device_result(pick: &Pick<'_>, rng: &mut StdRng) -> DeviceRequestAllocationRe
     }
 }
 
-/// Those of the classes come first, so that drivers let the claim's own override them.
+/// The configurations of the classes come first, so that drivers let the claim's own configurations override them.
 fn configurations(claim: &ResourceClaim, picks: &[&Pick<'_>]) -> Vec<DeviceAllocationConfiguration> {
     let mut choices: Vec<Choice<'_>> = picks.iter().map(|pick| pick.choice).collect();
     choices.dedup_by(|left, right| left.request.name == right.request.name);
     let mut all = Vec::new();
     for (position, choice) in choices.iter().enumerate() {
         let class = &choice.alternative().class;
-        let has_class = |other: &&Choice<'_>| Arc::ptr_eq(&other.alternative().class, class);
-        if choices[..position].iter().any(|earlier| has_class(&earlier)) {
+        let users = choices.iter().filter(|other| Arc::ptr_eq(&other.alternative().class, class));
+        // Each class is handled once, at the first choice that has it.
+        if choices[..position].iter().any(|earlier| Arc::ptr_eq(&earlier.alternative().class, class)) {
             continue;
         }
         for config in class.spec.config.iter().flatten() {
-            let requests = Some(choices.iter().filter(has_class).map(|it| it.alternative().name.clone()).collect());
+            let requests = Some(users.clone().map(|it| it.alternative().name.clone()).collect());
             all.push(DeviceAllocationConfiguration { source: "FromClass".to_owned(), requests, opaque: config.opaque.clone() });
         }
     }

@@ -8,7 +8,7 @@ const MAX_STEPS_PER_ATTEMPT: u64 = 10_000_000;
 /// For the search on one node, without the cost of CEL, which has its own limit for each evaluation.
 const MAX_STEPS_PER_NODE: u64 = 200_000;
 
-/// Why a search has ended without a response.
+/// Why a search has ended without a result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Abort {
     OutOfSteps,

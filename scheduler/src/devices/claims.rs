@@ -4,6 +4,8 @@ use k8s_openapi::api::resource::v1::{AllocationResult, DeviceRequestAllocationRe
 use trireme_controlloop::meta::{annotation, controller_of, name};
 use trireme_placement::resource_claims::EXTENDED_RESOURCE_CLAIM;
 
+use super::error::ResourceClaimError;
+
 pub fn allocation(claim: &ResourceClaim) -> Option<&AllocationResult> {
     claim.status.as_ref()?.allocation.as_ref()
 }
@@ -38,8 +40,8 @@ pub fn has_binding_conditions(allocation: &AllocationResult) -> bool {
 /// Whether the drivers have reported all binding conditions of the claim's devices as true (KEP-5007).
 ///
 /// # Errors
-/// Kubernetes' message, if a driver has reported a failure.
-pub fn is_ready_for_binding(claim: &ResourceClaim) -> Result<bool, String> {
+/// When a driver has reported a failure.
+pub fn is_ready_for_binding(claim: &ResourceClaim) -> Result<bool, ResourceClaimError> {
     let statuses = claim.status.as_ref().and_then(|status| status.devices.as_deref()).unwrap_or_default();
     let mut is_ready = true;
     for result in allocation(claim).map(results).unwrap_or_default() {
@@ -50,11 +52,11 @@ pub fn is_ready_for_binding(claim: &ResourceClaim) -> Result<bool, String> {
         let conditions = of_device.flat_map(|status| status.conditions.iter().flatten());
         let find_true = |wanted: &String| conditions.clone().find(|it| it.type_ == *wanted && it.status == "True");
         if let Some(failure) = result.binding_failure_conditions.iter().flatten().find_map(find_true) {
-            let claim = name(&claim.metadata);
-            return Err(format!(
-                "device binding failed: claim={claim}, reason={}, message={:?}",
-                failure.reason, failure.message
-            ));
+            return Err(ResourceClaimError::BindingFailed {
+                claim: name(&claim.metadata).to_owned(),
+                reason: failure.reason.clone(),
+                message: failure.message.clone(),
+            });
         }
         is_ready &= result.binding_conditions.iter().flatten().all(|wanted| find_true(wanted).is_some());
     }

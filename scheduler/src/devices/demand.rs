@@ -40,10 +40,10 @@ const EXTENDED_CLAIM_NAME: &str = "<extended-resources>";
 
 /// Why no node fits a pod, whatever it is like.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Obstacle {
+pub enum DeviceObstacle {
     /// The scheduler has just started.
     Unlisted(String),
-    /// About the pod's claims, and expected to pass within moments, as while the controller creates one from a template.
+    /// About the pod's claims, and expected to go away within moments, as while the controller creates one from a template.
     Transient(String),
     /// Only a change of one of the pod's claims helps.
     Claim(String),
@@ -52,14 +52,14 @@ pub enum Obstacle {
     Error(String),
 }
 
-impl Obstacle {
+impl DeviceObstacle {
     pub fn message(&self) -> &str {
         let (Self::Unlisted(why) | Self::Transient(why) | Self::Claim(why) | Self::Class(why) | Self::Error(why)) = self;
         why
     }
 }
 
-impl From<Refusal> for Obstacle {
+impl From<Refusal> for DeviceObstacle {
     fn from(refusal: Refusal) -> Self {
         match refusal {
             Refusal::Unschedulable(why) => Self::Class(why),
@@ -123,16 +123,16 @@ fn class_resources<'a>(pod: &'a PodInfo, view: &'a DeviceView) -> impl Iterator<
 
 impl Demand {
     /// `None` for a pod that needs no claim on any node.
-    pub fn of(pod: &PodInfo, view: &DeviceView) -> Result<Option<Self>, Obstacle> {
+    pub fn for_pod(pod: &PodInfo, view: &DeviceView) -> Result<Option<Self>, DeviceObstacle> {
         let has_none = pod.devices.claims.is_empty() && class_resources(pod, view).next().is_none();
         if has_none || !pod.profile.runs(Plugin::DynamicResources) {
             return Ok(None);
         }
         if let Some(kind) = view.unlisted.first() {
-            return Err(Obstacle::Unlisted(format!("waiting for the API server to list the objects of kind {kind}")));
+            return Err(DeviceObstacle::Unlisted(format!("waiting for the API server to list the objects of kind {kind}")));
         }
         if view.releasing.contains(&pod.uid) || view.extended_claims(pod).next().is_some() {
-            return Err(Obstacle::Transient("waiting for the claims of an earlier attempt to be released".to_owned()));
+            return Err(DeviceObstacle::Transient("waiting for the claims of an earlier attempt to be released".to_owned()));
         }
         let mut demand = Self {
             allocated: Vec::new(),
@@ -150,7 +150,7 @@ impl Demand {
                 devices += demand.add_claim(entry, view)?;
             }
             if devices > MAX_DEVICES_PER_POD {
-                return Err(Obstacle::Error(format!("the pod's claims request more than {MAX_DEVICES_PER_POD} devices")));
+                return Err(DeviceObstacle::Error(format!("the pod's claims request more than {MAX_DEVICES_PER_POD} devices")));
             }
         }
         demand.add_extended(view)?;
@@ -158,7 +158,7 @@ impl Demand {
     }
 
     /// Returns how many devices it needs at least.
-    fn add_claim(&mut self, entry: &ClaimEntry, view: &DeviceView) -> Result<usize, Obstacle> {
+    fn add_claim(&mut self, entry: &ClaimEntry, view: &DeviceView) -> Result<usize, DeviceObstacle> {
         let claim = Arc::clone(&entry.claim);
         if let Some(found) = entry.allocation() {
             self.allocated.push(AllocatedClaim {
@@ -174,21 +174,25 @@ impl Demand {
         let given = claim.spec.devices.iter().flat_map(|devices| devices.requests.iter().flatten());
         self.selector_bytes += given.clone().map(selector_bytes).sum::<usize>();
         if self.selector_bytes > MAX_SELECTOR_BYTES_PER_POD {
-            return Err(Obstacle::Error(format!("the selectors of the pod's claims exceed {MAX_SELECTOR_BYTES_PER_POD} bytes")));
+            return Err(DeviceObstacle::Error(format!(
+                "the selectors of the pod's claims exceed {MAX_SELECTOR_BYTES_PER_POD} bytes"
+            )));
         }
         let requests: Vec<Request> = given.map(|request| Request::new(request, &key, view)).collect::<Result<_, _>>()?;
         let devices = requests.iter().map(Request::min_devices).fold(0, usize::saturating_add);
         if devices > MAX_DEVICES_PER_CLAIM {
             let why = format!("number of requested devices {devices} exceeds the claim limit of {MAX_DEVICES_PER_CLAIM}");
-            return Err(Obstacle::Error(format!("claim {key}: {why}")));
+            return Err(DeviceObstacle::Error(format!("claim {key}: {why}")));
         }
         self.pending.push(PendingClaim { key, claim, requests });
         Ok(devices)
     }
 
-    fn add_extended(&mut self, view: &DeviceView) -> Result<(), Obstacle> {
+    fn add_extended(&mut self, view: &DeviceView) -> Result<(), DeviceObstacle> {
         if self.resources.len() > MAX_DEVICES_PER_POD {
-            return Err(Obstacle::Error(format!("the pod's containers request devices more than {MAX_DEVICES_PER_POD} times")));
+            return Err(DeviceObstacle::Error(format!(
+                "the pod's containers request devices more than {MAX_DEVICES_PER_POD} times"
+            )));
         }
         let mut by_resource: BTreeMap<&str, Vec<&ContainerResource>> = BTreeMap::new();
         for user in &self.resources {
@@ -217,7 +221,8 @@ impl Demand {
             constraints: pending.claim.spec.devices.as_ref().and_then(|it| it.constraints.as_deref()).unwrap_or_default(),
         });
         let requests: Vec<&Request> = self.extended_on(node).flat_map(|resource| &resource.requests).collect();
-        let extended = (!requests.is_empty()).then_some(Task { key: &self.extended_key, requests, constraints: &[] });
+        let extended =
+            if requests.is_empty() { None } else { Some(Task { key: &self.extended_key, requests, constraints: &[] }) };
         pending.chain(extended).collect()
     }
 
@@ -236,7 +241,7 @@ impl Demand {
         (specs, allocated, &self.resources)
     }
 
-    /// Whether the pod may get a device that several nodes can use. In doubt the response is yes.
+    /// Whether the pod may get a device that several nodes can use. In doubt it returns true.
     pub fn may_use_shared_devices(&self, view: &DeviceView, budget: &Budget) -> bool {
         view.inventory.shared_devices().any(|device| {
             budget.start_node();
@@ -246,25 +251,27 @@ impl Demand {
     }
 }
 
-fn usable_claim<'a>(pod: &PodInfo, used: &UsedClaim, view: &'a DeviceView) -> Result<&'a ClaimEntry, Obstacle> {
+fn usable_claim<'a>(pod: &PodInfo, used: &UsedClaim, view: &'a DeviceView) -> Result<&'a ClaimEntry, DeviceObstacle> {
     let (name, is_generated) = match used {
         UsedClaim::Named(name) => (name, false),
         UsedClaim::Generated(name) => (name, true),
-        UsedClaim::TooMany => return Err(Obstacle::Error(format!("the pod has more than {MAX_CLAIMS_PER_POD} resourceClaims"))),
+        UsedClaim::TooMany => {
+            return Err(DeviceObstacle::Error(format!("the pod has more than {MAX_CLAIMS_PER_POD} resourceClaims")));
+        }
         UsedClaim::NotCreatedYet => {
-            return Err(Obstacle::Transient(format!("pod {:?}: ResourceClaim not created yet", pod.full_name())));
+            return Err(DeviceObstacle::Transient(format!("pod {:?}: ResourceClaim not created yet", pod.full_name())));
         }
     };
     let key = ObjectKey::new(pod.namespace(), name);
     let Some(entry) = view.claim(&key).filter(|entry| entry.claim.metadata.uid.is_some()) else {
         let why = format!("could not find ResourceClaim \"{key}\"");
-        return Err(if is_generated { Obstacle::Transient(why) } else { Obstacle::Claim(why) });
+        return Err(if is_generated { DeviceObstacle::Transient(why) } else { DeviceObstacle::Claim(why) });
     };
     if is_deleting(&entry.claim.metadata) {
-        return Err(Obstacle::Claim(format!("resourceclaim {name:?} is being deleted")));
+        return Err(DeviceObstacle::Claim(format!("resourceclaim {name:?} is being deleted")));
     }
     if is_generated {
-        check_owner(&entry.claim.metadata, &pod.name, &pod.uid).map_err(Obstacle::Claim)?;
+        check_owner(&entry.claim.metadata, &pod.name, &pod.uid).map_err(DeviceObstacle::Claim)?;
     }
-    if entry.has_room_for(&pod.uid) { Ok(entry) } else { Err(Obstacle::Claim("resourceclaim in use".to_owned())) }
+    if entry.has_room_for(&pod.uid) { Ok(entry) } else { Err(DeviceObstacle::Claim("resourceclaim in use".to_owned())) }
 }

@@ -56,12 +56,12 @@ pub struct CounterAmount {
 }
 
 fn counter_amounts<'a>(set: &str, counters: impl IntoIterator<Item = (&'a String, &'a resource::Counter)>) -> Vec<CounterAmount> {
-    let each = |(name, counter): (&String, &resource::Counter)| CounterAmount {
+    let amounts = counters.into_iter().map(|(name, counter)| CounterAmount {
         set: set.to_owned(),
         name: name.clone(),
         nanos: amount(&counter.value).nanos(),
-    };
-    counters.into_iter().map(each).collect()
+    });
+    amounts.collect()
 }
 
 #[derive(Debug)]
@@ -86,9 +86,15 @@ pub struct Device {
 }
 
 fn attribute(given: &resource::DeviceAttribute) -> Option<DeviceAttribute> {
-    let text = || given.string.clone().map(DeviceAttribute::String);
-    let version = || given.version.clone().map(DeviceAttribute::Version);
-    given.bool.map(DeviceAttribute::Bool).or(given.int.map(DeviceAttribute::Int)).or_else(text).or_else(version)
+    if let Some(value) = given.bool {
+        Some(DeviceAttribute::Bool(value))
+    } else if let Some(value) = given.int {
+        Some(DeviceAttribute::Int(value))
+    } else if let Some(text) = &given.string {
+        Some(DeviceAttribute::String(text.clone()))
+    } else {
+        given.version.clone().map(DeviceAttribute::Version)
+    }
 }
 
 impl Device {
@@ -119,7 +125,7 @@ impl Device {
         }
     }
 
-    /// Domain and identifier. A name without a domain is in that of the driver.
+    /// Domain and identifier. A name without a domain is in the driver's domain.
     pub fn qualified<'a>(&'a self, name: &'a str) -> (&'a str, &'a str) {
         name.split_once('/').unwrap_or((&self.driver, name))
     }
@@ -160,8 +166,11 @@ impl Slice {
         let driver: Arc<str> = spec.driver.as_str().into();
         let common = Reach::new(spec.node_name.as_deref(), spec.node_selector.as_ref(), spec.all_nodes);
         let devices = spec.devices.iter().flatten().filter_map(|device| {
-            let own = || Reach::new(device.node_name.as_deref(), device.node_selector.as_ref(), device.all_nodes);
-            Some(Arc::new(Device::new(&driver, common.clone().or_else(own)?, device)))
+            let reach = match &common {
+                Some(reach) => Arc::clone(reach),
+                None => Reach::new(device.node_name.as_deref(), device.node_selector.as_ref(), device.all_nodes)?,
+            };
+            Some(Arc::new(Device::new(&driver, reach, device)))
         });
         let devices: Vec<Arc<Device>> = devices.collect();
         let counters: Vec<CounterAmount> =

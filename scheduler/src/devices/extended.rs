@@ -114,7 +114,7 @@ mod tests {
 
     #[test]
     fn init_containers_borrow_from_later_containers_and_share_the_rest() {
-        // A name in capitals is that of an init container.
+        // A name in capitals stands for an init container.
         for (containers, requests, mappings) in [
             ("a=1 b=2", "a=1 b=2", "a:a b:b"),
             ("I=2 a=1 b=2 c=1", "a=1 b=2 c=1", "a:a b:b c:c I:a I:b"),

@@ -33,7 +33,14 @@ impl<'a> Offer<'a> {
         &self.member.device
     }
 
-    /// Whether other claims leave nothing of it.
+    /// A field that the selector leaves out matches every device.
+    fn is_selected_by(&self, selector: &DeviceTaintSelector) -> bool {
+        selector.driver.as_deref().is_none_or(|driver| driver == &*self.pool_id.driver)
+            && selector.pool.as_deref().is_none_or(|pool| pool == &*self.pool_id.name)
+            && selector.device.as_deref().is_none_or(|device| device == self.device().name)
+    }
+
+    /// Whether other claims leave nothing of the device.
     pub fn is_taken(&self) -> bool {
         self.usage.is_some_and(|usage| usage.exclusive > 0 || !self.device().is_shareable)
     }
@@ -124,13 +131,8 @@ impl Inventory {
 
     /// The taints from the device's slice and from rules.
     pub fn taints<'a>(&'a self, offer: Offer<'a>) -> impl Iterator<Item = &'a DeviceTaint> {
-        let allows = |wanted: &Option<String>, actual: &str| wanted.as_deref().is_none_or(|wanted| wanted == actual);
-        let selects = move |selector: &DeviceTaintSelector| {
-            allows(&selector.driver, &offer.pool_id.driver)
-                && allows(&selector.pool, &offer.pool_id.name)
-                && allows(&selector.device, &offer.device().name)
-        };
-        let from_rules = self.taint_rules.values().filter(move |(selector, _)| selects(selector)).map(|(_, taint)| taint);
+        let from_rules =
+            self.taint_rules.values().filter(move |(selector, _)| offer.is_selected_by(selector)).map(|(_, taint)| taint);
         offer.device().taints.iter().chain(from_rules)
     }
 

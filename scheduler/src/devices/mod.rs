@@ -10,6 +10,7 @@ mod capacity;
 pub(crate) mod claims;
 pub(crate) mod demand;
 mod device;
+pub mod error;
 mod extended;
 pub(crate) mod inventory;
 pub(crate) mod pool;

@@ -160,13 +160,16 @@ impl Pool {
     }
 
     pub fn contents(&self) -> Result<&Contents, Defect> {
-        let build = || self.generations.last_key_value().map_or(Err(Defect::Incomplete), |(_, slices)| Contents::new(slices));
-        self.contents.get_or_init(build).as_ref().map_err(|defect| *defect)
+        let contents = self.contents.get_or_init(|| match self.generations.last_key_value() {
+            Some((_, slices)) => Contents::new(slices),
+            None => Err(Defect::Incomplete),
+        });
+        contents.as_ref().map_err(|defect| *defect)
     }
 
     /// The node that has all of the pool's devices.
     pub fn only_node(&self) -> Option<&Arc<str>> {
-        self.homes.keys().next().filter(|_| self.homes.len() == 1)?.as_ref()
+        if self.homes.len() == 1 { self.homes.keys().next()?.as_ref() } else { None }
     }
 
     /// Whether several nodes can use devices of the pool.

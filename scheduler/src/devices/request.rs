@@ -36,7 +36,7 @@ pub struct Alternative {
     /// `gpu`, or `gpu/large` in a prioritized list.
     pub name: String,
     pub class: Arc<DeviceClass>,
-    /// Those of the class come first.
+    /// The selectors of the class come first.
     selectors: Vec<Arc<Selector>>,
     pub count: Count,
     pub has_admin_access: bool,
@@ -58,8 +58,11 @@ impl Request {
         let alternatives = match (&given.exactly, given.first_available.as_deref()) {
             (Some(exact), _) => vec![Alternative::new(name.clone(), exact, claim, view)?],
             (None, Some(list @ [_, ..])) => {
-                let each = |sub: &DeviceSubRequest| Alternative::new(format!("{name}/{}", sub.name), &as_exact(sub), claim, view);
-                list.iter().map(each).collect::<Result<_, _>>()?
+                let mut alternatives = Vec::with_capacity(list.len());
+                for sub in list {
+                    alternatives.push(Alternative::new(format!("{name}/{}", sub.name), &as_exact(sub), claim, view)?);
+                }
+                alternatives
             }
             (None, _) => {
                 return Err(Refusal::Unschedulable(format!("resource claim {claim}, request {name}: unknown request type")));
@@ -91,7 +94,7 @@ fn class_selectors(class: &DeviceClass) -> &[DeviceSelector] {
     class.spec.selectors.as_deref().unwrap_or_default()
 }
 
-/// Names a selector in Kubernetes' words. `position` counts those of the class first.
+/// Names a selector in Kubernetes' words. `position` counts the class's selectors first.
 fn selector_error(class: &DeviceClass, claim: &ObjectKey, position: usize, why: &str) -> String {
     match position.checked_sub(class_selectors(class).len()) {
         None => format!("class {}: selector #{position}: {why}", name(&class.metadata)),
@@ -115,7 +118,7 @@ impl Alternative {
         let mut selectors = Vec::new();
         for selector in class_selectors(class).iter().chain(given.selectors.iter().flatten()) {
             let compiled = match &selector.cel {
-                Some(cel) => view.selectors.get(&cel.expression),
+                Some(cel) => view.selectors.get(&cel.expression).map_err(|error| format!("CEL compile error: {error}")),
                 None => Err("CEL expression empty (unsupported selector type?)".to_owned()),
             };
             selectors.push(compiled.map_err(|why| Refusal::Error(selector_error(class, claim, selectors.len(), &why)))?);

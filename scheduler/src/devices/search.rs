@@ -100,7 +100,7 @@ impl<'a, 's> Search<'a, 's> {
         free.clone().take(needed).count() == needed || free.any(|offer| offer.device().is_shareable)
     }
 
-    /// Serves the request at this position and all later ones. Leaves no picks behind if it fails, as the following functions.
+    /// Serves the request at this position and all later ones. Like the `pick_` functions, it undoes its picks if it fails.
     fn serve_from(&mut self, next: usize) -> Result<bool, Abort> {
         let Some(&(task, request)) = self.requests.get(next) else { return Ok(true) };
         for rank in 0..request.alternatives.len() {
@@ -202,9 +202,11 @@ impl<'a, 's> Search<'a, 's> {
         let alternative = choice.alternative();
         let uses_up = !alternative.has_admin_access;
         let is_picked = self.users(position).next().is_some();
-        let is_in_claim = || self.picks.iter().any(|pick| pick.position == position && pick.choice.task == choice.task);
         let is_exclusive = !offer.device().is_shareable;
-        if uses_up && offer.is_taken() || is_exclusive && (uses_up && is_picked || is_in_claim()) {
+        if uses_up && offer.is_taken() {
+            return Ok(None);
+        }
+        if is_exclusive && (uses_up && is_picked || self.is_picked_for_task(position, choice.task)) {
             return Ok(None);
         }
         let Some(consumed) = self.consumption_if_selected(choice, offer)? else { return Ok(None) };
@@ -213,9 +215,13 @@ impl<'a, 's> Search<'a, 's> {
         let pick = Pick { choice, offer, position, consumed, takes_counters };
         let fits = self.inventory.taints(offer).all(|taint| alternative.tolerates(taint))
             && (is_exclusive || !uses_up || self.has_capacity(&pick))
-            && self.meets_constraints(&pick)?
+            && self.satisfies_constraints(&pick)?
             && (!takes_counters || self.has_counters(offer)?);
         Ok(fits.then_some(pick))
+    }
+
+    fn is_picked_for_task(&self, position: usize, task: usize) -> bool {
+        self.picks.iter().any(|pick| pick.position == position && pick.choice.task == task)
     }
 
     /// The picks that use up the device at this position, or a part of it.
@@ -231,11 +237,11 @@ impl<'a, 's> Search<'a, 's> {
         })
     }
 
-    fn meets_constraints(&self, pick: &Pick<'a>) -> Result<bool, Abort> {
+    fn satisfies_constraints(&self, pick: &Pick<'a>) -> Result<bool, Abort> {
         for constraint in self.tasks[pick.choice.task].constraints {
             let of_claim = self.picks.iter().rev().take_while(|other| other.choice.task == pick.choice.task);
             self.budget.spend(1 + of_claim.clone().count())?;
-            if !meets(constraint, pick, of_claim) {
+            if !satisfies(constraint, pick, of_claim) {
                 return Ok(false);
             }
         }
@@ -280,8 +286,8 @@ impl<'a, 's> Search<'a, 's> {
     }
 }
 
-/// `others` are the earlier picks of the same claim. A device without the attribute meets no constraint.
-fn meets<'p>(constraint: &DeviceConstraint, pick: &Pick<'_>, others: impl Iterator<Item = &'p Pick<'p>>) -> bool {
+/// `others` are the earlier picks of the same claim. A device without the attribute satisfies no constraint.
+fn satisfies<'p>(constraint: &DeviceConstraint, pick: &Pick<'_>, others: impl Iterator<Item = &'p Pick<'p>>) -> bool {
     let requests = constraint.requests.as_deref();
     if !pick.choice.is_among(requests) {
         return true;

@@ -3,7 +3,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
-use trireme_cel::{DeviceSelector, EvalError};
+use trireme_cel::{CompileError, DeviceSelector, EvalError};
 
 use super::{
     budget::{Abort, Budget},
@@ -44,7 +44,7 @@ impl Selector {
 
 #[derive(Debug, Default)]
 struct Compiled {
-    by_source: HashMap<String, Result<Arc<Selector>, String>>,
+    by_source: HashMap<String, Result<Arc<Selector>, Arc<CompileError>>>,
     source_bytes: usize,
     next_number: u64,
 }
@@ -56,7 +56,7 @@ pub struct SelectorCache(Arc<Mutex<Compiled>>);
 impl SelectorCache {
     /// # Errors
     /// Why the expression does not compile.
-    pub fn get(&self, source: &str) -> Result<Arc<Selector>, String> {
+    pub fn get(&self, source: &str) -> Result<Arc<Selector>, Arc<CompileError>> {
         let mut cache = self.0.lock();
         if let Some(known) = cache.by_source.get(source) {
             return known.clone();
@@ -68,7 +68,7 @@ impl SelectorCache {
         cache.next_number += 1;
         let compiled = match DeviceSelector::compile(source) {
             Ok(program) => Ok(Arc::new(Selector { number: cache.next_number, program })),
-            Err(error) => Err(format!("CEL compile error: {error}")),
+            Err(error) => Err(Arc::new(error)),
         };
         cache.source_bytes += source.len();
         cache.by_source.insert(source.to_owned(), compiled.clone());

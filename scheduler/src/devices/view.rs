@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::resource::v1::{AllocationResult, DeviceClass, ResourceClaim};
 use trireme_controlloop::{
     ObjectKey,
-    meta::{is_deleting, name, uid},
+    meta::{is_deleting, name},
 };
 use trireme_placement::resource_claims::{MAX_CONSUMERS, consumers, is_reserved_for};
 
@@ -18,7 +18,7 @@ use super::{
     claims::{allocation, extended_owner, is_same_allocation, version},
     inventory::Inventory,
     selectors::SelectorCache,
-    writes::{ClaimWrite, Outcome},
+    writes::{ClaimOutcome, ClaimWrite},
 };
 use crate::pod::PodInfo;
 
@@ -124,8 +124,11 @@ impl DeviceView {
 
     /// The class whose devices stand for an extended resource, on nodes that have none of it.
     pub fn class_of_resource(&self, resource: &str) -> Option<&Arc<DeviceClass>> {
-        let explicit = || Some(self.resource_classes.get(resource)?.first()?.1.as_str());
-        self.class(resource.strip_prefix(CLASS_RESOURCE_PREFIX).or_else(explicit)?)
+        if let Some(class) = resource.strip_prefix(CLASS_RESOURCE_PREFIX) {
+            return self.class(class);
+        }
+        let (_, class) = self.resource_classes.get(resource)?.first()?;
+        self.class(class)
     }
 
     pub fn claim(&self, key: &ObjectKey) -> Option<&ClaimEntry> {
@@ -145,14 +148,20 @@ impl DeviceView {
         if let Some(entry) = &mut entry {
             let observed = version(&entry.claim);
             entry.writers.retain(|_, written| written.is_none_or(|written| written > observed));
-            entry.assumed.take_if(|_| entry.writers.is_empty() && observed >= entry.written_version);
+            if entry.writers.is_empty() && observed >= entry.written_version {
+                entry.assumed = None;
+            }
         }
         entry.take_if(|entry| entry.claim.metadata.uid.is_none() && entry.writers.is_empty());
         let after: Vec<&AllocationResult> = entry.iter().flat_map(ClaimEntry::counted).collect();
         let is_same = before.len() == after.len() && before.iter().zip(&after).all(|(old, new)| old.devices == new.devices);
         if !is_same {
-            before.iter().for_each(|old| self.inventory.count(old, -1));
-            after.iter().for_each(|new| self.inventory.count(new, 1));
+            for old in &before {
+                self.inventory.count(old, -1);
+            }
+            for new in &after {
+                self.inventory.count(new, 1);
+            }
         }
         let has_freed = before.iter().any(|old| !after.iter().any(|new| is_same_allocation(old, new)));
         self.claims.extend(entry.map(|entry| (key.clone(), entry)));
@@ -164,7 +173,9 @@ impl DeviceView {
         let key = ObjectKey::of(&*claim);
         self.newest_version = self.newest_version.max(version(&claim));
         self.unindex_extended(&key);
-        if let Some(owner) = extended_owner(&claim).filter(|_| !is_deleting(&claim.metadata)) {
+        if let Some(owner) = extended_owner(&claim)
+            && !is_deleting(&claim.metadata)
+        {
             self.extended.entry(owner.to_owned()).or_default().insert(key.clone());
         }
         self.change(&key, |entry| entry.get_or_insert_with(|| ClaimEntry::new(Arc::clone(&claim))).claim = Arc::clone(&claim))
@@ -187,17 +198,20 @@ impl DeviceView {
 
     /// Call it after each list of claims. A claim that was created and deleted while the watch was broken is never delivered.
     pub fn drop_missed_claims(&mut self) -> bool {
-        let is_missed = |entry: &ClaimEntry| {
-            entry.claim.metadata.uid.is_none() && entry.writers.values().all(|it| it.is_some_and(|it| it <= self.newest_version))
-        };
-        let missed: Vec<ObjectKey> = self.claims.iter().filter(|(_, it)| is_missed(it)).map(|(key, _)| key.clone()).collect();
+        let mut missed = Vec::new();
+        for (key, entry) in &self.claims {
+            let is_undelivered = entry.claim.metadata.uid.is_none();
+            if is_undelivered && entry.writers.values().all(|written| written.is_some_and(|it| it <= self.newest_version)) {
+                missed.push(key.clone());
+            }
+        }
         for key in &missed {
             self.remove_claim(key);
         }
         !missed.is_empty()
     }
 
-    /// Holds the write's devices, and a place among the claim's consumers.
+    /// Holds the write's devices, and a slot among the claim's consumers.
     pub fn assume(&mut self, pod_uid: &Arc<str>, write: &ClaimWrite) {
         self.change(&write.key(), |entry| {
             let entry = entry.get_or_insert_with(|| ClaimEntry::new(Arc::clone(&write.claim)));
@@ -209,18 +223,18 @@ impl DeviceView {
     }
 
     /// Ends what [`Self::assume`] has begun: at once, or when the watch has caught up with the write.
-    pub fn finish(&mut self, pod_uid: &str, write: &ClaimWrite, outcome: &Outcome) -> bool {
+    pub fn finish(&mut self, pod_uid: &str, write: &ClaimWrite, outcome: &ClaimOutcome) -> bool {
         let key = write.key();
         // If the binding and the release both fail, the pod must not get a second claim before the watch has delivered this one.
         let is_undelivered = self.claims.get(&key).is_some_and(|entry| entry.claim.metadata.uid.is_none());
-        if is_undelivered && matches!(outcome, Outcome::Seen { .. }) {
+        if is_undelivered && matches!(outcome, ClaimOutcome::Seen { .. }) {
             self.extended.entry(pod_uid.to_owned()).or_default().insert(key.clone());
         }
         self.change(&key, |entry| {
             let Some(entry) = entry else { return };
-            let is_written_claim = |written: &str| entry.claim.metadata.uid.is_none() || uid(&entry.claim.metadata) == written;
+            let known_uid = entry.claim.metadata.uid.as_deref();
             match outcome {
-                Outcome::Seen { uid, version } if is_written_claim(uid) => {
+                ClaimOutcome::Seen { uid, version } if known_uid.is_none_or(|known| known == uid) => {
                     entry.written_version = entry.written_version.max(*version);
                     if let Some(written) = entry.writers.get_mut(pod_uid) {
                         *written = Some(*version);

@@ -14,7 +14,10 @@ use kube::ResourceExt;
 use trireme_controlloop::{ObjectKey, meta::is_deleting};
 use trireme_placement::resource_claims::{DELETE_PROTECTION, MAX_CONSUMERS, consumers, is_reserved_for};
 
-use super::claims::{allocation, extended_owner, is_same_allocation};
+use super::{
+    claims::{allocation, extended_owner, is_same_allocation},
+    error::ResourceClaimError,
+};
 use crate::pod::PodInfo;
 
 /// The next request for a claim. It must fail if the claim has changed since.
@@ -44,23 +47,28 @@ impl ClaimWrite {
     }
 
     /// # Errors
-    /// Kubernetes' message for a claim that no longer fits the decision.
-    pub fn next_step(&self, current: &ResourceClaim, pod: &PodInfo, now: Timestamp) -> Result<ClaimRequest, String> {
+    /// When the claim has changed so that it does not fit the scheduler's decision.
+    pub fn next_request(
+        &self,
+        current: &ResourceClaim,
+        pod: &PodInfo,
+        now: Timestamp,
+    ) -> Result<ClaimRequest, ResourceClaimError> {
         let key = self.key();
         let is_allocated = match allocation(current) {
             Some(found) if is_same_allocation(found, &self.allocation) => true,
-            Some(_) => return Err(format!("claim {key} got allocated elsewhere in the meantime")),
+            Some(_) => return Err(ResourceClaimError::AllocatedElsewhere(key)),
             None if self.may_allocate => false,
-            None => return Err(format!("claim {key} got deallocated elsewhere in the meantime")),
+            None => return Err(ResourceClaimError::DeallocatedElsewhere(key)),
         };
         if is_allocated && is_reserved_for(current, &pod.uid) {
             return Ok(ClaimRequest::Done);
         }
         if is_deleting(&current.metadata) {
-            return Err(format!("claim {key} got deleted in the meantime"));
+            return Err(ResourceClaimError::Deleted(key));
         }
         if consumers(current).len() >= MAX_CONSUMERS {
-            return Err(format!("claim {key} is reserved for {MAX_CONSUMERS} consumers already"));
+            return Err(ResourceClaimError::TooManyConsumers(key));
         }
         let mut next = current.clone();
         if !is_allocated && !is_protected(current) {
@@ -83,7 +91,7 @@ impl ClaimWrite {
 
 /// What became of a [`ClaimWrite`], successful or not. None of its requests can take effect any longer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum ClaimOutcome {
     /// The last state of the claim that the writer has seen. It has all of the writer's changes.
     Seen { uid: String, version: u64 },
     /// Nothing was written, or the claim is gone.
@@ -109,7 +117,7 @@ pub enum ReleaseCause {
 
 impl ClaimRelease {
     /// A claim that other pods use keeps its devices.
-    pub fn next_step(&self, current: &ResourceClaim, pod: &PodInfo) -> ClaimRequest {
+    pub fn next_request(&self, current: &ResourceClaim, pod: &PodInfo) -> ClaimRequest {
         let mut next = current.clone();
         let has_others = consumers(current).iter().any(|consumer| consumer.uid != *pod.uid);
         let is_reserved = is_reserved_for(current, &pod.uid);

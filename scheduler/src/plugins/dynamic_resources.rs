@@ -7,9 +7,9 @@ use trireme_controlloop::ObjectKey;
 
 use crate::{
     devices::{
-        allocation::claim_writes,
+        allocation::resource_claim_writes,
         budget::{Abort, Budget},
-        demand::{Demand, Obstacle},
+        demand::{Demand, DeviceObstacle},
         pool::Defect,
         request::Count,
         search::{Search, Solution},
@@ -46,8 +46,8 @@ impl From<Abort> for Rejection {
 
 impl DeviceFilter {
     /// `None` for a pod without devices.
-    pub fn new(pod: &PodInfo, view: &DeviceView) -> Result<Option<Self>, Obstacle> {
-        Ok(Demand::of(pod, view)?.map(|demand| Self { demand, budget: Budget::default(), in_the_way: RefCell::default() }))
+    pub fn new(pod: &PodInfo, view: &DeviceView) -> Result<Option<Self>, DeviceObstacle> {
+        Ok(Demand::for_pod(pod, view)?.map(|demand| Self { demand, budget: Budget::default(), in_the_way: RefCell::default() }))
     }
 
     pub fn demand(&self) -> &Demand {
@@ -108,10 +108,11 @@ impl DeviceFilter {
     pub fn writes(
         &self,
         pod: &PodInfo,
-        (node, spec): (&Arc<str>, &NodeSpec),
+        node: &Arc<str>,
+        spec: &NodeSpec,
         view: &DeviceView,
         rng: &mut StdRng,
     ) -> Result<Vec<ClaimWrite>, Rejection> {
-        Ok(claim_writes(pod, &self.demand, &self.solve(node, spec, view)?, (node, spec), rng))
+        Ok(resource_claim_writes(pod, &self.demand, &self.solve(node, spec, view)?, node, spec, rng))
     }
 }

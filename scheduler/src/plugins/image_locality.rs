@@ -14,10 +14,13 @@ pub fn score(pod: &PodInfo, spec: &NodeSpec, cluster: &Cluster) -> i64 {
     if pod.images.is_empty() || spec.images.is_empty() || node_count == 0 {
         return 0;
     }
-    let weighted = |image: &str, bytes: i64| bytes as f64 * cluster.nodes_with_image(image) as f64 / node_count as f64;
-    // A node can report any size.
-    let sizes = pod.images.iter().filter_map(|image| spec.images.get(image).map(|bytes| weighted(image, *bytes) as i64));
-    let bytes = sizes.fold(0, i64::saturating_add);
+    let mut bytes: i64 = 0;
+    for image in &pod.images {
+        let Some(size) = spec.images.get(image) else { continue };
+        let weighted = *size as f64 * cluster.nodes_with_image(image) as f64 / node_count as f64;
+        // A node can report any size.
+        bytes = bytes.saturating_add(weighted as i64);
+    }
     let max_bytes = MAX_BYTES_PER_CONTAINER * pod.images.len() as i64;
     MAX_NODE_SCORE * (bytes.clamp(MIN_BYTES, max_bytes) - MIN_BYTES) / (max_bytes - MIN_BYTES)
 }

@@ -24,7 +24,7 @@ fn domain<'a>(cluster: &'a Cluster, index: NodeIndex, key: &str) -> Option<&'a s
 /// The number of assigned pods in each domain that match all `terms`.
 fn count_matching<'a>(terms: &[&AffinityTerm], key: &str, cluster: &'a Cluster) -> Domains<'a> {
     let mut domains = Domains::new();
-    cluster.classes.for_each(
+    cluster.classes.visit_matching(
         |namespace| terms.iter().all(|term| term.selects_namespace(namespace, cluster.namespaces())),
         |class| terms.iter().all(|term| term.matches_labels(&class.labels)),
         |node, count| {
@@ -61,22 +61,27 @@ impl<'a> AffinityFilter<'a> {
     }
 
     pub fn check(&self, spec: &NodeSpec) -> Result<(), Rejection> {
-        let label = |key: &str| spec.labels.get(key).map(String::as_str);
-        let in_one_of = |key: &str, domains: &Domains<'_>| label(key).is_some_and(|domain| domains.contains_key(domain));
-        let has_all_keys = || self.affinity.iter().all(|(term, _)| label(&term.topology_key).is_some());
-        let matches_affinity = self.affinity.iter().all(|(term, domains)| in_one_of(&term.topology_key, domains));
-        let may_start_group = || self.is_first_of_group && has_all_keys();
-        if !(matches_affinity || may_start_group()) {
+        let matches_affinity = self.affinity.iter().all(|(term, domains)| is_in_one_of(spec, &term.topology_key, domains));
+        if !(matches_affinity || self.may_start_group_on(spec)) {
             return Err(Rejection::affinity());
         }
-        if self.anti_affinity.iter().any(|(term, domains)| in_one_of(&term.topology_key, domains)) {
+        if self.anti_affinity.iter().any(|(term, domains)| is_in_one_of(spec, &term.topology_key, domains)) {
             return Err(Rejection::anti_affinity());
         }
-        if self.excluded.iter().any(|(key, domains)| in_one_of(key, domains)) {
+        if self.excluded.iter().any(|(key, domains)| is_in_one_of(spec, key, domains)) {
             return Err(Rejection::existing_anti_affinity());
         }
         Ok(())
     }
+
+    fn may_start_group_on(&self, spec: &NodeSpec) -> bool {
+        self.is_first_of_group && self.affinity.iter().all(|(term, _)| spec.labels.contains_key(&*term.topology_key))
+    }
+}
+
+/// Whether the node's label `key` names one of the domains.
+fn is_in_one_of(spec: &NodeSpec, key: &str, domains: &Domains<'_>) -> bool {
+    spec.labels.get(key).is_some_and(|domain| domains.contains_key(domain.as_str()))
 }
 
 /// The domains that required anti-affinity terms of assigned pods exclude for `pod`, by topology key.
@@ -121,11 +126,10 @@ pub fn scores(pod: &PodInfo, cluster: &Cluster, candidates: &[(NodeIndex, &NodeS
             }
         }
     }
-    let sum = |spec: &NodeSpec| -> i64 {
-        let sum_in_domain = |(key, domains): (&Arc<str>, &Domains<'_>)| {
-            spec.labels.get(&**key).and_then(|domain| domains.get(domain.as_str())).copied().unwrap_or(0)
-        };
-        sums.iter().map(sum_in_domain).sum()
-    };
-    normalize_range(candidates.iter().map(|(_, _, spec)| sum(spec)).collect())
+    normalize_range(candidates.iter().map(|(_, _, spec)| sum_for_node(spec, &sums)).collect())
+}
+
+/// Adds up the numbers of the node's domains, one for each topology key.
+fn sum_for_node(spec: &NodeSpec, by_key: &HashMap<Arc<str>, Domains<'_>>) -> i64 {
+    by_key.iter().filter_map(|(key, domains)| domains.get(spec.labels.get(&**key)?.as_str())).sum()
 }

@@ -1,4 +1,4 @@
-//! Filters decide which nodes fit a pod, and scores which of these are best. Names, reasons and weights are those of Kubernetes'
+//! Filters decide which nodes fit a pod, and scores which of these are best. Names, reasons and weights follow Kubernetes'
 //! default plugins. [`Filters`] and [`score`] combine the plugins of all modules.
 
 mod dynamic_resources;
@@ -19,10 +19,11 @@ use self::{
 };
 use crate::{
     cluster::Cluster,
-    devices::demand::Obstacle,
+    devices::demand::DeviceObstacle,
     node::{NodeIndex, NodeSpec, NodeState},
     pod::PodInfo,
     rejection::{Plugin, Rejection},
+    volumes::error::PvcError,
 };
 
 /// All filters for one pod. What they need from the cluster is computed once, not for each node.
@@ -32,7 +33,7 @@ pub struct Filters<'a> {
     volumes: VolumeFilter<'a>,
     spread: SpreadFilter<'a>,
     affinity: Option<AffinityFilter<'a>>,
-    pub(crate) devices: Result<Option<DeviceFilter>, Obstacle>,
+    pub(crate) devices: Result<Option<DeviceFilter>, DeviceObstacle>,
 }
 
 impl<'a> Filters<'a> {
@@ -56,9 +57,9 @@ impl<'a> Filters<'a> {
         }
     }
 
-    /// Why the pod's volumes rule out all nodes. [`Self::check`] must not be asked then, nor if its devices do.
-    pub fn claim_obstacle(&self) -> Option<&str> {
-        self.volumes.obstacle.as_deref()
+    /// Why the pod's volumes rule out all nodes. Do not call [`Self::check`] if its volumes or its devices do that.
+    pub fn volume_obstacle(&self) -> Option<&PvcError> {
+        self.volumes.obstacle.as_ref()
     }
 
     /// Runs the filters in Kubernetes' order until one rejects the node.
@@ -97,7 +98,9 @@ pub fn score(pod: &PodInfo, cluster: &Cluster, nodes: &[NodeIndex]) -> Vec<i64> 
     let mut totals = vec![0; candidates.len()];
     let mut add = |weight: i64, scores: Vec<i64>| {
         assert_eq!(scores.len(), totals.len(), "a plugin scores every node");
-        totals.iter_mut().zip(scores).for_each(|(total, score)| *total += weight * score);
+        for (total, score) in totals.iter_mut().zip(scores) {
+            *total += weight * score;
+        }
     };
     let each = |score: &dyn Fn(&NodeState, &NodeSpec) -> i64| -> Vec<i64> {
         candidates.iter().map(|(_, node, spec)| score(node, spec)).collect()

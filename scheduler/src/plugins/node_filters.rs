@@ -10,23 +10,24 @@ use crate::{
 };
 
 pub fn check(pod: &PodInfo, node: &NodeState, spec: &NodeSpec) -> Result<(), Rejection> {
-    let reject = |plugin, reason: &'static str| Err(Rejection::new(plugin, RejectionCode::UnschedulableAndUnresolvable, reason));
     let profile = &*pod.profile;
     if !spec.is_schedulable_for(pod) && profile.runs(Plugin::NodeUnschedulable) {
-        return reject(Plugin::NodeUnschedulable, "node(s) were unschedulable");
+        return Err(Rejection::unresolvable(Plugin::NodeUnschedulable, "node(s) were unschedulable"));
     }
-    if pod.required_node.as_ref().is_some_and(|name| *name != node.name) && profile.runs(Plugin::NodeName) {
-        return reject(Plugin::NodeName, "node(s) didn't match the requested node name");
+    if pod.node_name.as_ref().is_some_and(|name| *name != node.name) && profile.runs(Plugin::NodeName) {
+        return Err(Rejection::unresolvable(Plugin::NodeName, "node(s) didn't match the requested node name"));
     }
-    if let Some(taint) = spec.untolerated_taint(pod).filter(|_| profile.runs(Plugin::TaintToleration)) {
+    if let Some(taint) = spec.untolerated_taint(pod)
+        && profile.runs(Plugin::TaintToleration)
+    {
         let reason = format!("node(s) had untolerated taint {{{}: {}}}", taint.key, taint.value);
-        return Err(Rejection::new(Plugin::TaintToleration, RejectionCode::UnschedulableAndUnresolvable, reason));
+        return Err(Rejection::unresolvable(Plugin::TaintToleration, reason));
     }
     if !profile.added_affinity.matches(&node.name, &spec.labels) && profile.runs(Plugin::NodeAffinity) {
-        return reject(Plugin::NodeAffinity, "node(s) didn't match scheduler-enforced node affinity");
+        return Err(Rejection::unresolvable(Plugin::NodeAffinity, "node(s) didn't match scheduler-enforced node affinity"));
     }
     if !pod.node_affinity.matches(&node.name, &spec.labels) && profile.runs(Plugin::NodeAffinity) {
-        return reject(Plugin::NodeAffinity, "node(s) didn't match Pod's node affinity/selector");
+        return Err(Rejection::unresolvable(Plugin::NodeAffinity, "node(s) didn't match Pod's node affinity/selector"));
     }
     if has_port_conflict(pod, node) && profile.runs(Plugin::NodePorts) {
         let reason = "node(s) didn't have free ports for the requested pod ports";
@@ -37,8 +38,8 @@ pub fn check(pod: &PodInfo, node: &NodeState, spec: &NodeSpec) -> Result<(), Rej
 
 fn has_port_conflict(pod: &PodInfo, node: &NodeState) -> bool {
     let nominated = node.nominated.iter().filter(|other| counts_against(other, pod)).flat_map(|other| &other.host_ports);
-    let taken = || node.host_ports.iter().chain(nominated.clone());
-    pod.host_ports.iter().any(|port| taken().any(|taken| port.conflicts(taken)))
+    let taken = node.host_ports.iter().chain(nominated);
+    pod.host_ports.iter().any(|port| taken.clone().any(|taken| port.conflicts(taken)))
 }
 
 /// Whether `pod` must leave the resources free that are reserved for the nominated pod.

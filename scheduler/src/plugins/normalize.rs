@@ -28,10 +28,10 @@ pub fn normalize_spread(raw: &[Option<f64>]) -> Vec<i64> {
     let rounded = raw.iter().map(|score| score.map(|score| score.round() as i64));
     let lowest = rounded.clone().flatten().min().unwrap_or(0);
     let highest = rounded.clone().flatten().max().unwrap_or(0);
-    let normalized = |score: Option<i64>| match score {
+    let normalized = rounded.map(|score| match score {
         None => 0,
         Some(_) if highest == 0 => MAX_NODE_SCORE,
         Some(score) => MAX_NODE_SCORE * (highest + lowest - score) / highest,
-    };
-    rounded.map(normalized).collect()
+    });
+    normalized.collect()
 }

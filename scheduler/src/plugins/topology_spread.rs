@@ -15,7 +15,7 @@ use crate::{
 /// The number of counted pods on each node, by [`NodeIndex`].
 fn count_by_node(spread: &Spread, cluster: &Cluster) -> Vec<i64> {
     let mut counts = vec![0; cluster.slot_count()];
-    spread.pods.for_each(cluster, |node, count| counts[node] += count as i64);
+    spread.pods.visit(cluster, |node, count| counts[node] += count as i64);
     counts
 }
 
@@ -29,6 +29,22 @@ struct HardConstraint<'a> {
     fewest: i64,
 }
 
+impl<'a> HardConstraint<'a> {
+    fn new(spread: Spread, pod: &PodInfo, cluster: &'a Cluster) -> Self {
+        let counts = count_by_node(&spread, cluster);
+        let mut by_domain: HashMap<&str, i64> = HashMap::new();
+        for (index, node, spec) in cluster.nodes() {
+            let Some(domain) = spec.labels.get(&*spread.topology_key) else { continue };
+            if spread.inclusion.includes(pod, node, spec) {
+                *by_domain.entry(domain).or_default() += counts[index];
+            }
+        }
+        let enough_domains = by_domain.len() as i64 >= spread.min_domains;
+        let fewest = if enough_domains { by_domain.values().copied().min().unwrap_or(0) } else { 0 };
+        Self { own: spread.pods.count_of(pod, cluster), spread, by_domain, fewest }
+    }
+}
+
 /// The hard constraints of one pod, evaluated against the assigned pods.
 #[derive(Default)]
 pub struct SpreadFilter<'a> {
@@ -37,20 +53,8 @@ pub struct SpreadFilter<'a> {
 
 impl<'a> SpreadFilter<'a> {
     pub fn new(pod: &'a PodInfo, cluster: &'a Cluster) -> Self {
-        let build = |spread: Spread| {
-            let counts = count_by_node(&spread, cluster);
-            let mut by_domain: HashMap<&str, i64> = HashMap::new();
-            for (index, node, spec) in cluster.nodes() {
-                let Some(domain) = spec.labels.get(&*spread.topology_key) else { continue };
-                if spread.inclusion.includes(pod, node, spec) {
-                    *by_domain.entry(domain).or_default() += counts[index];
-                }
-            }
-            let enough_domains = by_domain.len() as i64 >= spread.min_domains;
-            let fewest = if enough_domains { by_domain.values().copied().min().unwrap_or(0) } else { 0 };
-            HardConstraint { own: spread.pods.count_of(pod, cluster), spread, by_domain, fewest }
-        };
-        Self { constraints: spreading::hard(pod, cluster).into_iter().map(build).collect() }
+        let constraints = spreading::hard(pod, cluster).into_iter().map(|spread| HardConstraint::new(spread, pod, cluster));
+        Self { constraints: constraints.collect() }
     }
 
     pub fn check(&self, spec: &NodeSpec) -> Result<(), Rejection> {
@@ -93,8 +97,8 @@ pub fn raw_score(pods: i64, domains: usize, max_skew: i64) -> f64 {
 pub fn scores(pod: &PodInfo, cluster: &Cluster, candidates: &[(NodeIndex, &NodeState, &NodeSpec)]) -> Vec<i64> {
     let constraints = spreading::soft(pod, cluster);
     let Some(first) = constraints.first() else { return vec![0; candidates.len()] };
-    let has_all_keys = |spec: &NodeSpec| first.inclusion.has_all_keys(spec);
-    let mut raw: Vec<Option<f64>> = candidates.iter().map(|(_, _, spec)| has_all_keys(spec).then_some(0.0)).collect();
+    let mut raw: Vec<Option<f64>> =
+        candidates.iter().map(|(_, _, spec)| first.inclusion.has_all_keys(spec).then_some(0.0)).collect();
     let scored = raw.iter().flatten().count();
     for soft in &constraints {
         let counts = count_by_node(soft, cluster);
@@ -102,7 +106,7 @@ pub fn scores(pod: &PodInfo, cluster: &Cluster, candidates: &[(NodeIndex, &NodeS
         let by_domain = if on_node {
             HashMap::new()
         } else {
-            let specs = candidates.iter().map(|(_, _, spec)| *spec).filter(|spec| has_all_keys(spec));
+            let specs = candidates.iter().map(|(_, _, spec)| *spec).filter(|spec| first.inclusion.has_all_keys(spec));
             count_by_domain(soft, &counts, pod, cluster, specs)
         };
         let domains = if on_node { scored } else { by_domain.len() };
@@ -127,9 +131,9 @@ pub fn default_zone_penalties(pod: &PodInfo, cluster: &Cluster, candidates: &[(N
     let specs = candidates.iter().map(|(_, _, spec)| *spec);
     let by_domain = count_by_domain(&zones, &count_by_node(&zones, cluster), pod, cluster, specs.clone());
     let fewest = by_domain.values().copied().min().unwrap_or(0);
-    let penalty = |spec: &NodeSpec| {
+    let penalties = specs.map(|spec| {
         let pods = spec.labels.get(&*zones.topology_key).and_then(|zone| by_domain.get(zone.as_str())).copied();
         -zone_penalty(&pod.profile.weights) * pods.map_or(0, |pods| pods - fewest)
-    };
-    specs.map(penalty).collect()
+    });
+    penalties.collect()
 }

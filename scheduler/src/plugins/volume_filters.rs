@@ -19,12 +19,10 @@ use crate::{
     node::{NodeSpec, NodeState},
     pod::PodInfo,
     pod_disks::PodDisks,
-    rejection::{
-        Plugin, Rejection,
-        RejectionCode::{Unschedulable, UnschedulableAndUnresolvable},
-    },
+    rejection::{Plugin, Rejection, RejectionCode::Unschedulable},
     volumes::{
         csi::CsiView,
+        error::PvcError,
         topology::{Candidates, PlacedVolume},
         view::StorageView,
     },
@@ -53,7 +51,7 @@ type VolumeChoice<'a> = (&'a Claim, Option<&'a Volume>);
 #[derive(Default)]
 pub struct VolumeFilter<'a> {
     /// Why no node fits, whatever it is like.
-    pub obstacle: Option<String>,
+    pub obstacle: Option<PvcError>,
     disks: Option<&'a PodDisks>,
     limits: Option<VolumeLimits<'a>>,
     /// Whether another pod has a claim that only one may use.
@@ -71,31 +69,38 @@ impl<'a> VolumeFilter<'a> {
         if !pod.has_volumes() {
             return filter;
         }
-        let mut seen = HashSet::new();
-        let added = pod.claims.0.iter().try_for_each(|used| {
-            let claim = storage.usable_claim(pod, used)?;
-            if seen.insert(name(&claim.metadata)) {
-                filter.add(claim, storage, MAX_CANDIDATE_VOLUMES / pod.claims.0.len())
-            } else {
-                Ok(())
+        filter.obstacle = filter.add_pvcs(pod, storage).err();
+        if let Some(limits) = VolumeLimits::new(pod, storage) {
+            if filter.obstacle.is_none() {
+                filter.obstacle = storage.csi.unlisted.first().copied().map(PvcError::KindNotListed);
             }
-        });
-        let limits = VolumeLimits::new(pod, storage);
-        let unlisted = storage.csi.unlisted.first().filter(|_| limits.is_some());
-        let waiting = unlisted.map(|kind| format!("waiting for the API server to list the objects of kind {kind}"));
-        filter.obstacle = added.err().or(waiting);
-        filter.limits = limits.filter(|_| pod.profile.runs(Plugin::NodeVolumeLimits));
+            if pod.profile.runs(Plugin::NodeVolumeLimits) {
+                filter.limits = Some(limits);
+            }
+        }
         filter.disks = Some(&pod.disks).filter(|disks| !disks.is_empty());
         filter.unbound.sort_by_cached_key(|unbound| storage_bytes(unbound.claim.requests()));
         filter
     }
 
-    fn add(&mut self, claim: &'a Claim, storage: &'a StorageView, max_candidates: usize) -> Result<(), String> {
+    /// Stops at the first PVC that rules out all nodes.
+    fn add_pvcs(&mut self, pod: &PodInfo, storage: &'a StorageView) -> Result<(), PvcError> {
+        let mut seen = HashSet::new();
+        for used in &pod.pvcs.0 {
+            let claim = storage.usable_pvc(pod, used)?;
+            if seen.insert(name(&claim.metadata)) {
+                self.add_pvc(claim, storage, MAX_CANDIDATE_VOLUMES / pod.pvcs.0.len())?;
+            }
+        }
+        Ok(())
+    }
+
+    fn add_pvc(&mut self, claim: &'a Claim, storage: &'a StorageView, max_candidates: usize) -> Result<(), PvcError> {
         let class = claim.class().and_then(|class| storage.classes.get(class)).filter(|class| class.waits_for_consumer());
         let mut modes = claim.access_modes();
         match (claim.volume_name(), class) {
             (Some(name), _) if claim.phase() == "Bound" => {
-                let volume = storage.volumes.get(name).ok_or_else(|| format!("persistentvolume {name:?} not found"))?;
+                let volume = storage.volumes.get(name).ok_or_else(|| PvcError::VolumeNotFound(name.to_owned()))?;
                 modes = volume.access_modes();
                 self.bound.push(PlacedVolume::new(volume));
             }
@@ -108,17 +113,18 @@ impl<'a> VolumeFilter<'a> {
                 let capacities = Some(&storage.csi).filter(|csi| csi.driver(&class.provisioner).reports_capacity);
                 self.unbound.push(UnboundClaim { claim, candidates, provisioning_class, capacities });
             }
-            _ => return Err("pod has unbound immediate PersistentVolumeClaims".to_owned()),
+            _ => return Err(PvcError::UnboundImmediate),
         }
         if let Some(nodes) = storage.users(claim) {
             self.is_excluded |= claim.access_modes().iter().any(|mode| mode == "ReadWriteOncePod");
-            self.single_nodes.extend(modes.iter().all(|mode| mode == "ReadWriteOnce").then_some(nodes));
+            if modes.iter().all(|mode| mode == "ReadWriteOnce") {
+                self.single_nodes.push(nodes);
+            }
         }
         Ok(())
     }
 
     pub fn check(&self, state: &NodeState, spec: &NodeSpec) -> Result<(), Rejection> {
-        let reject = |plugin, reason: &'static str| Err(Rejection::new(plugin, UnschedulableAndUnresolvable, reason));
         let node = &*state.name;
         if self.disks.is_some_and(|disks| state.pods.values().any(|other| disks.conflicts_with(&other.disks))) {
             Err(Rejection::new(Plugin::VolumeRestrictions, Unschedulable, "node(s) had no available disk"))
@@ -127,15 +133,15 @@ impl<'a> VolumeFilter<'a> {
         } else if let Some(Err(rejection)) = self.limits.as_ref().map(|limits| limits.check(state)) {
             Err(rejection)
         } else if !self.bound.iter().all(|volume| volume.has_affinity_to(node, &spec.labels)) {
-            reject(Plugin::VolumeBinding, "node(s) didn't match PersistentVolume's node affinity")
+            Err(Rejection::unresolvable(Plugin::VolumeBinding, "node(s) didn't match PersistentVolume's node affinity"))
         } else if !self.unbound.is_empty()
             && let Err(reason) = self.choose_volumes(node, spec)
         {
-            reject(Plugin::VolumeBinding, reason)
+            Err(Rejection::unresolvable(Plugin::VolumeBinding, reason))
         } else if !self.bound.iter().all(|volume| volume.is_in_zone_of(&spec.labels)) {
-            reject(Plugin::VolumeZone, "node(s) had no available volume zone")
+            Err(Rejection::unresolvable(Plugin::VolumeZone, "node(s) had no available volume zone"))
         } else if !self.single_nodes.iter().all(|nodes| nodes.contains_key(node)) {
-            reject(Plugin::VolumeRestrictions, USED_ON_NODE)
+            Err(Rejection::unresolvable(Plugin::VolumeRestrictions, USED_ON_NODE))
         } else {
             Ok(())
         }
@@ -164,15 +170,22 @@ impl<'a> VolumeFilter<'a> {
     /// `None` if all claims are bound.
     pub fn writes(&self, node: &str, spec: &NodeSpec) -> Option<Vec<VolumeWrite>> {
         let choices = self.choose_volumes(node, spec).ok().filter(|choices| !choices.is_empty())?;
-        let writes = choices.into_iter().filter_map(|(claim, volume)| match volume {
-            Some(volume) => volume.claim_key().is_none().then(|| VolumeWrite::Volume(volume.bound_to(claim).into())),
-            None => {
-                let mut claim = Box::new(claim.clone());
-                let earlier = claim.annotations_mut().insert(SELECTED_NODE.to_owned(), node.to_owned());
-                earlier.is_none().then_some(VolumeWrite::Claim(claim))
+        let mut writes = Vec::new();
+        for (claim, volume) in choices {
+            match volume {
+                // The volume is already reserved for the claim.
+                Some(volume) if volume.claim_key().is_some() => {}
+                Some(volume) => writes.push(VolumeWrite::Volume(volume.bound_to(claim).into())),
+                None => {
+                    let mut claim = Box::new(claim.clone());
+                    let earlier = claim.annotations_mut().insert(SELECTED_NODE.to_owned(), node.to_owned());
+                    if earlier.is_none() {
+                        writes.push(VolumeWrite::Claim(claim));
+                    }
+                }
             }
-        });
-        Some(writes.collect())
+        }
+        Some(writes)
     }
 }
 

@@ -28,7 +28,7 @@ enum Identity<'a> {
 
 type DriverVolume<'a> = (Cow<'a, str>, Identity<'a>);
 
-fn of_volume(volume: &Volume) -> Option<DriverVolume<'_>> {
+fn identify_volume(volume: &Volume) -> Option<DriverVolume<'_>> {
     if let Some(csi) = &volume.spec.as_ref()?.csi {
         return Some((csi.driver.as_str().into(), Identity::Handle(csi.volume_handle.as_str().into())));
     }
@@ -36,12 +36,12 @@ fn of_volume(volume: &Volume) -> Option<DriverVolume<'_>> {
     Some((csi.driver.into(), Identity::Handle(csi.volume_handle.into())))
 }
 
-fn of_claim(key: ObjectKey, storage: &StorageView) -> Option<DriverVolume<'_>> {
+fn identify_pvc(key: ObjectKey, storage: &StorageView) -> Option<DriverVolume<'_>> {
     let claim = storage.claim(&key)?;
     if let Some(volume) =
         claim.volume_name().and_then(|name| storage.volumes.get(name)).or_else(|| storage.volumes.reserved_for(claim))
     {
-        return of_volume(volume);
+        return identify_volume(volume);
     }
     let provisioner = storage.classes.get(claim.class()?)?.provisioner.as_str();
     // No CSI driver has a slash in its name.
@@ -50,9 +50,9 @@ fn of_claim(key: ObjectKey, storage: &StorageView) -> Option<DriverVolume<'_>> {
 }
 
 /// A pod's own `csi` volumes are never attached, and do not count.
-fn of_pod<'a>(pod: &'a PodInfo, storage: &'a StorageView) -> impl Iterator<Item = DriverVolume<'a>> {
+fn driver_volumes<'a>(pod: &'a PodInfo, storage: &'a StorageView) -> impl Iterator<Item = DriverVolume<'a>> {
     let inline = pod.disks.migrated.iter().map(|(driver, handle)| (driver.into(), Identity::Handle(handle.into())));
-    pod.claim_keys().filter_map(|key| of_claim(key, storage)).chain(inline)
+    pod.pvc_keys().filter_map(|key| identify_pvc(key, storage)).chain(inline)
 }
 
 pub struct VolumeLimits<'a> {
@@ -65,23 +65,29 @@ impl<'a> VolumeLimits<'a> {
     /// `None` for a pod without volumes of CSI drivers.
     pub fn new(pod: &'a PodInfo, storage: &'a StorageView) -> Option<Self> {
         let mut wanted: BTreeMap<_, HashSet<_>> = BTreeMap::new();
-        for (driver, volume) in of_pod(pod, storage) {
+        for (driver, volume) in driver_volumes(pod, storage) {
             wanted.entry(driver).or_default().insert(volume);
         }
         (!wanted.is_empty()).then_some(Self { storage, wanted })
     }
 
     pub fn check(&self, node: &NodeState) -> Result<(), Rejection> {
-        let reject =
-            |reason: Cow<'static, str>| Err(Rejection::new(Plugin::NodeVolumeLimits, RejectionCode::Unschedulable, reason));
         let csi = &self.storage.csi;
         for (driver, wanted) in &self.wanted {
             match csi.drivers_on(&node.name).and_then(|drivers| drivers.get(&**driver)) {
                 None if csi.driver(driver).must_be_installed => {
-                    return reject(format!("{driver} CSI driver is not installed on the node").into());
+                    return Err(Rejection::new(
+                        Plugin::NodeVolumeLimits,
+                        RejectionCode::Unschedulable,
+                        format!("{driver} CSI driver is not installed on the node"),
+                    ));
                 }
                 Some(Some(limit)) if self.exceeds(*limit, driver, wanted, node) => {
-                    return reject("node(s) exceed max volume count".into());
+                    return Err(Rejection::new(
+                        Plugin::NodeVolumeLimits,
+                        RejectionCode::Unschedulable,
+                        "node(s) exceed max volume count",
+                    ));
                 }
                 _ => {}
             }
@@ -91,8 +97,8 @@ impl<'a> VolumeLimits<'a> {
 
     fn exceeds(&self, limit: usize, driver: &str, wanted: &HashSet<Identity<'_>>, node: &NodeState) -> bool {
         let storage = self.storage;
-        let in_use = node.pods.values().flat_map(|pod| of_pod(pod, storage));
-        let attached = storage.csi.attached_to(&node.name).filter_map(|name| of_volume(storage.volumes.get(name)?));
+        let in_use = node.pods.values().flat_map(|pod| driver_volumes(pod, storage));
+        let attached = storage.csi.attached_to(&node.name).filter_map(|name| identify_volume(storage.volumes.get(name)?));
         let present: HashSet<Identity<'_>> =
             in_use.chain(attached).filter(|(own, _)| own == driver).map(|(_, volume)| volume).collect();
         let added = wanted.iter().filter(|volume| !present.contains(*volume)).count();

@@ -27,7 +27,7 @@ pub struct Member {
     /// The sum of the scores that depend on the node alone.
     pub score: Reverse<i64>,
     /// A random number that breaks ties.
-    pub lot: u32,
+    pub tie_breaker: u32,
     pub node: NodeIndex,
 }
 
@@ -36,16 +36,16 @@ pub struct Buckets {
     /// No bucket is empty.
     members: BTreeMap<Arc<BucketKey>, BTreeSet<Member>>,
     /// By [`NodeIndex`].
-    places: Vec<Option<(Arc<BucketKey>, Member)>>,
+    by_node: Vec<Option<(Arc<BucketKey>, Member)>>,
 }
 
 impl Buckets {
     /// Adds a node, or moves it.
-    pub fn place(&mut self, key: BucketKey, member: Member) {
-        if self.places.len() <= member.node {
-            self.places.resize(member.node + 1, None);
+    pub fn insert(&mut self, key: BucketKey, member: Member) {
+        if self.by_node.len() <= member.node {
+            self.by_node.resize(member.node + 1, None);
         }
-        if let Some((old_key, old)) = self.places[member.node].take()
+        if let Some((old_key, old)) = self.by_node[member.node].take()
             && let Some(members) = self.members.get_mut(&old_key)
         {
             members.remove(&old);
@@ -55,7 +55,7 @@ impl Buckets {
         }
         let key = self.members.get_key_value(&key).map_or_else(|| Arc::new(key), |(known, _)| Arc::clone(known));
         self.members.entry(Arc::clone(&key)).or_default().insert(member);
-        self.places[member.node] = Some((key, member));
+        self.by_node[member.node] = Some((key, member));
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&BucketKey, &BTreeSet<Member>)> {

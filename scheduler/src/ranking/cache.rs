@@ -34,7 +34,7 @@ impl Rankings {
         domains: &mut DomainCache,
         rng: &mut StdRng,
     ) -> Option<&mut Ranking> {
-        let names_nodes = pod.required_node.is_some() || pod.node_affinity.only_names().is_some();
+        let names_nodes = pod.node_name.is_some() || pod.node_affinity.only_names().is_some();
         if names_nodes || pod.has_volumes() || cluster.nominated_node(&pod.uid).is_some() {
             return None;
         }

@@ -11,11 +11,11 @@ use super::{
 use crate::{
     cluster::Cluster,
     diagnosis::Diagnosis,
-    journal::Change,
+    journal::NodeChange,
     node::NodeIndex,
     plugins::{self, DeviceFilter, node_filters},
     pod::PodInfo,
-    preemption::{PreemptionPlan, VictimSearch},
+    preemption::{PreemptionError, PreemptionPlan, VictimSearch},
     rejection::{Rejection, RejectionCode},
     tallies::{Tallies, domains::DomainCache, rule::Rule},
 };
@@ -25,7 +25,7 @@ pub struct Ranking {
     /// The latest pod of this shape. It is not nominated for a node while the ranking is used.
     pod: Arc<PodInfo>,
     tallies: Tallies,
-    /// That of the latest pod.
+    /// The device filter of the latest pod.
     devices: Option<DeviceFilter>,
     /// The version of the shared pools for which the pod can only get devices of single nodes.
     shared_pools_version: u64,
@@ -59,7 +59,9 @@ impl Ranking {
             search: None,
             position,
         };
-        cluster.nodes().for_each(|(index, ..)| ranking.place(index, cluster, rng));
+        for (index, ..) in cluster.nodes() {
+            ranking.rank_node(index, cluster, rng);
+        }
         ranking
     }
 
@@ -86,6 +88,10 @@ impl Ranking {
     }
 
     /// Makes this the current ranking for a pod that it [can serve](Self::can_serve).
+    ///
+    /// The tallies first follow the journal. Each rule that counts different pods for this pod is then counted again. Only the
+    /// nodes that either step has touched are ranked again. The results of the last preemption are dropped if a filter's counts
+    /// have changed, because that can affect every node.
     pub(super) fn update(
         &mut self,
         pod: &Arc<PodInfo>,
@@ -98,26 +104,32 @@ impl Ranking {
         self.devices = devices;
         let mut changed = std::mem::take(&mut self.unsearched);
         for (node, change) in cluster.journal.since(self.position) {
-            if matches!(change, Change::Devices) && self.devices.is_none() {
+            if matches!(change, NodeChange::Devices) && self.devices.is_none() {
                 continue;
             }
             let affects_other_nodes = self.tallies.follow(change, *node, pod, cluster);
             changed.push(*node);
-            self.search.take_if(|_| affects_other_nodes);
+            if affects_other_nodes {
+                self.search = None;
+            }
         }
         self.position = cluster.journal.end();
         for (tally, rule) in self.tallies.0.iter_mut().zip(rules).filter(|(tally, rule)| tally.rule.pods != rule.pods) {
-            self.search.take_if(|_| rule.effect.is_filter());
+            if rule.effect.is_filter() {
+                self.search = None;
+            }
             changed.extend(tally.nodes());
             tally.count_instead(rule.pods, pod, cluster);
             changed.extend(tally.nodes());
         }
         changed.sort_unstable();
         changed.dedup();
-        changed.into_iter().for_each(|index| self.place(index, cluster, rng));
+        for index in changed {
+            self.rank_node(index, cluster, rng);
+        }
     }
 
-    fn place(&mut self, index: NodeIndex, cluster: &Cluster, rng: &mut StdRng) {
+    fn rank_node(&mut self, index: NodeIndex, cluster: &Cluster, rng: &mut StdRng) {
         let Some((node, spec)) = cluster.node(index) else { return };
         let pod = &*self.pod;
         let key = plugins::check_alone(pod, node, spec, cluster).map(|()| Traits {
@@ -130,7 +142,7 @@ impl Ranking {
             self.unsearched.push(index);
         }
         let score = if key.is_ok() { plugins::score_alone(pod, node, spec, cluster) } else { 0 };
-        self.buckets.place(key, Member { score: Reverse(score), lot: rng.random(), node: index });
+        self.buckets.insert(key, Member { score: Reverse(score), tie_breaker: rng.random(), node: index });
         if let Some(search) = &mut self.search {
             search.forget(index);
         }
@@ -151,10 +163,15 @@ impl Ranking {
         feasible.into_iter().zip(scores).collect()
     }
 
-    /// Whether a filter has failed on some node. The text of the error can be that of another pod.
+    /// Whether a filter has failed on some node. The error's text may refer to another pod of this shape.
     pub fn has_error(&self) -> bool {
-        let is_error = |traits: &Traits| traits.devices.as_ref().is_err_and(|it| it.code == RejectionCode::Error);
-        self.devices.is_some() && self.buckets.iter().any(|(key, _)| key.as_ref().is_ok_and(is_error))
+        if self.devices.is_none() {
+            return false;
+        }
+        self.buckets.iter().any(|(key, _)| match key {
+            Ok(Traits { devices: Err(rejection), .. }) => rejection.code == RejectionCode::Error,
+            _ => false,
+        })
     }
 
     /// One of the nodes with the highest score, if any is feasible.
@@ -183,7 +200,7 @@ impl Ranking {
     }
 
     /// See [`VictimSearch::find_plan`].
-    pub fn find_plan(&mut self, cluster: &mut Cluster) -> Result<PreemptionPlan, String> {
+    pub fn find_plan(&mut self, cluster: &mut Cluster) -> Result<PreemptionPlan, PreemptionError> {
         let search = self.search.get_or_insert_with(|| VictimSearch::among(cluster.nodes().map(|(index, ..)| index), cluster));
         search.find_plan(&self.pod, &mut self.tallies, cluster)
     }

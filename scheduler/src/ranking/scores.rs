@@ -31,33 +31,39 @@ pub fn shared_scores(buckets: &[Feasible<'_>], tallies: &Tallies, weights: &Weig
         (weights.dynamic_resources, normalize(each(&|traits| *traits.devices.as_ref().unwrap_or(&0)))),
         (-zone_penalty(weights), zone_excess(buckets, tallies)),
     ] {
-        totals.iter_mut().zip(scores).for_each(|(total, score)| *total += weight * score);
+        for (total, score) in totals.iter_mut().zip(scores) {
+            *total += weight * score;
+        }
     }
     totals
 }
 
 fn preferences(traits: &Traits, tallies: &Tallies) -> i64 {
-    let weighted = |(tally, cell): (&Tally, &Cell)| match tally.rule.effect {
-        Effect::Preference { weight } => weight * tally.pods(*cell).unwrap_or(0),
-        _ => 0,
-    };
-    tallies.0.iter().zip(&traits.cells).map(weighted).sum()
+    let mut sum = 0;
+    for (tally, cell) in tallies.0.iter().zip(&traits.cells) {
+        if let Effect::Preference { weight } = tally.rule.effect {
+            sum += weight * tally.pods(*cell).unwrap_or(0);
+        }
+    }
+    sum
+}
+
+/// The tallies of the soft spread constraints, each with its position and its `maxSkew`.
+fn soft_constraints(tallies: &Tallies) -> impl Iterator<Item = (usize, &Tally, i64)> {
+    tallies.0.iter().enumerate().filter_map(|(at, tally)| match tally.rule.effect {
+        Effect::SoftSpread { max_skew } => Some((at, tally, max_skew)),
+        _ => None,
+    })
 }
 
 /// Empty without soft constraints.
 fn spread_scores(buckets: &[Feasible<'_>], tallies: &Tallies) -> Vec<i64> {
-    let constraints = || {
-        tallies.0.iter().enumerate().filter_map(|(at, tally)| match tally.rule.effect {
-            Effect::SoftSpread { max_skew } => Some((at, tally, max_skew)),
-            _ => None,
-        })
-    };
-    let Some((_, first, _)) = constraints().next() else { return Vec::new() };
+    let Some((_, first, _)) = soft_constraints(tallies).next() else { return Vec::new() };
     let is_scored = |traits: &Traits| {
-        !first.rule.inclusion.requires_keys() || constraints().all(|(at, ..)| traits.cells[at] != Cell::Unlabeled)
+        !first.rule.inclusion.requires_keys() || soft_constraints(tallies).all(|(at, ..)| traits.cells[at] != Cell::Unlabeled)
     };
     let mut raw: Vec<Option<f64>> = buckets.iter().map(|(traits, _)| is_scored(traits).then_some(0.0)).collect();
-    for (at, tally, max_skew) in constraints() {
+    for (at, tally, max_skew) in soft_constraints(tallies) {
         let mut shared = BTreeSet::new();
         let mut alone = 0;
         for (traits, members) in buckets.iter().filter(|(traits, _)| is_scored(traits)) {

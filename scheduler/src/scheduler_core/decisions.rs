@@ -11,17 +11,18 @@ use trireme_placement::volumes::VolumeWrite;
 
 use super::SchedulerCore;
 use crate::{
-    action::{Action, SCHEDULER_ERROR, UNSCHEDULABLE},
+    action::{Action, GroupCondition, SCHEDULER_ERROR, UNSCHEDULABLE},
+    awaiting_volumes::PodAwaitingVolumes,
     devices::{
-        demand::Obstacle,
+        demand::DeviceObstacle,
         writes::{ClaimRelease, ReleaseCause},
     },
     diagnosis::Diagnosis,
     pod::PodInfo,
-    queueing_hints::line_name,
+    pod_groups::Reported,
+    queueing_hints::equivalence_key,
     rejection::Plugin,
     reservation::Reservation,
-    waiting_pods::WaitingPod,
 };
 
 /// The shortest time between two attempts to place a PodGroup.
@@ -32,48 +33,61 @@ const QUIET_ATTEMPTS: u32 = 2;
 impl SchedulerCore {
     /// The next action, if there is one. A pod that fits is assigned to its node at once, before the binding is written.
     pub fn next(&mut self, now: Duration) -> Option<Action> {
-        while self.is_ready() && self.due.is_empty() {
+        while self.is_ready() && self.pending_actions.is_empty() {
             let pod = self.queue.pop(now)?;
             match pod.group.clone() {
                 Some(group) => self.schedule_group(pod, &group, now),
                 None => self.schedule_pod(pod, now),
             }
         }
-        self.due.pop_front()
+        self.pending_actions.pop_front()
     }
 
     fn schedule_pod(&mut self, pod: Arc<PodInfo>, now: Duration) {
         let decision = self.algorithm.schedule(&pod, &mut self.cluster);
-        let diagnosis = match Reservation::of(&pod, decision, &mut self.cluster, self.algorithm.rng()) {
+        let diagnosis = match Reservation::assume(&pod, decision, &mut self.cluster, self.algorithm.rng()) {
             Ok(reservation) => return self.start_binding(reservation, now),
             Err(diagnosis) => diagnosis,
         };
-        let passes_soon = matches!(diagnosis.device_obstacle.as_deref(), Some(Obstacle::Transient(_) | Obstacle::Unlisted(_)));
-        if passes_soon && self.queue.attempts(&pod.uid).count <= QUIET_ATTEMPTS {
-            self.release_leftovers(&pod);
-            self.queue.wake_next(&pod.uid, now);
+        let is_transient =
+            matches!(diagnosis.device_obstacle.as_deref(), Some(DeviceObstacle::Transient(_) | DeviceObstacle::Unlisted(_)));
+        if is_transient && self.queue.attempts(&pod.uid).count <= QUIET_ATTEMPTS {
+            self.release_stale_resource_claims(&pod);
+            self.queue.wake_next_peer(&pod.uid, now);
             return self.queue.back_off(&pod.uid, now);
         }
-        self.try_preemption(pod, diagnosis, now);
+        self.handle_unschedulable(pod, diagnosis, now);
     }
 
     fn start_binding(&mut self, reservation: Reservation, now: Duration) {
         self.assumed.insert(Arc::clone(&reservation.pod.uid));
-        self.queue.wake_next(&reservation.pod.uid, now);
-        if reservation.claim_writes.is_empty() {
-            self.bind_volumes(reservation.pod, reservation.node, reservation.volume_writes, now);
+        self.queue.wake_next_peer(&reservation.pod.uid, now);
+        if reservation.resource_claim_writes.is_empty() {
+            self.bind_volumes_then_pod(reservation.pod, reservation.node, reservation.volume_writes, now);
         } else {
             self.reserve_claims(reservation);
         }
     }
 
-    pub(super) fn bind_volumes(&mut self, pod: Arc<PodInfo>, node: Arc<str>, writes: Option<Vec<VolumeWrite>>, now: Duration) {
-        let Some(writes) = writes else { return self.due.push_back(Action::Bind { pod, node }) };
-        self.waiting.add(WaitingPod { pod: Arc::clone(&pod), node, since: now });
-        self.due.push_back(Action::BindVolumes { pod, writes });
+    /// Binds the pod at once if all its PVCs are bound (`writes` is `None`). Otherwise the pod awaits its volumes first.
+    pub(super) fn bind_volumes_then_pod(
+        &mut self,
+        pod: Arc<PodInfo>,
+        node: Arc<str>,
+        writes: Option<Vec<VolumeWrite>>,
+        now: Duration,
+    ) {
+        let Some(writes) = writes else {
+            self.pending_actions.push_back(Action::Bind { pod, node });
+            return;
+        };
+        self.awaiting_volumes.add(PodAwaitingVolumes { pod: Arc::clone(&pod), node, since: now });
+        self.pending_actions.push_back(Action::BindVolumes { pod, writes });
     }
 
-    fn try_preemption(&mut self, pod: Arc<PodInfo>, diagnosis: Diagnosis, now: Duration) {
+    /// Handles a pod that fits no node: searches for pods to preempt if that can help, nominates the pod for the node of the plan,
+    /// marks the pod as unschedulable in the queue, and reports why. The driver deletes the victims as a part of that report.
+    fn handle_unschedulable(&mut self, pod: Arc<PodInfo>, diagnosis: Diagnosis, now: Duration) {
         let is_possible = diagnosis.nodes > 0
             && pod.profile.preemption.is_some()
             && !diagnosis.is_error()
@@ -87,7 +101,7 @@ impl SchedulerCore {
                 Err(why) => why_no_preemption = Some(why),
             }
         }
-        let message = diagnosis.message(why_no_preemption.as_deref());
+        let message = diagnosis.message(why_no_preemption.as_ref());
         let mut no_longer_nominated = Vec::new();
         if let Some(plan) = &preemption {
             no_longer_nominated = self.cluster.remove_lower_nominations(&plan.node, pod.priority);
@@ -98,13 +112,13 @@ impl SchedulerCore {
         if let Some(key) = diagnosis.claim_to_deallocate {
             self.release_claims(&pod, vec![ClaimRelease { key: *key, cause: ReleaseCause::InTheWay }]);
         }
-        self.due.push_back(Action::ReportUnschedulable { pod, message, reason, preemption, no_longer_nominated });
+        self.pending_actions.push_back(Action::ReportUnschedulable { pod, message, reason, preemption, no_longer_nominated });
     }
 
     fn mark_unschedulable(&mut self, pod: &Arc<PodInfo>, plugins: BTreeSet<Plugin>, now: Duration) {
-        let line = line_name(pod, &plugins, self.cluster.nominated_node(&pod.uid), self.cluster.devices());
-        self.queue.mark_unschedulable(pod, plugins, line, now);
-        self.release_leftovers(pod);
+        let class_key = equivalence_key(pod, &plugins, self.cluster.nominated_node(&pod.uid), self.cluster.devices());
+        self.queue.mark_unschedulable(pod, plugins, class_key, now);
+        self.release_stale_resource_claims(pod);
     }
 
     /// Schedules a pod together with as many of its group as must get a node at once.
@@ -163,7 +177,7 @@ impl SchedulerCore {
 
     fn reject(&mut self, pod: Arc<PodInfo>, message: String, plugins: BTreeSet<Plugin>, now: Duration) {
         self.mark_unschedulable(&pod, plugins, now);
-        self.due.push_back(Action::ReportUnschedulable {
+        self.pending_actions.push_back(Action::ReportUnschedulable {
             pod,
             message,
             reason: UNSCHEDULABLE,
@@ -174,9 +188,14 @@ impl SchedulerCore {
 
     /// A group that was scheduled once stays so, even if a later pod does not fit.
     fn report_group(&mut self, key: &ObjectKey, is_scheduled: bool, why_not: &str) {
-        let Some(group) = self.groups.0.get_mut(key).filter(|group| group.reported < Some(is_scheduled)) else { return };
-        group.reported = Some(is_scheduled);
-        let result = if is_scheduled { Ok(()) } else { Err(why_not.to_owned()) };
-        self.due.push_back(Action::ReportGroup { group: key.clone(), result });
+        let Some(group) = self.groups.0.get_mut(key) else { return };
+        match (group.reported, is_scheduled) {
+            (Reported::Scheduled, _) | (Reported::Unschedulable, false) => return,
+            (_, true) => group.reported = Reported::Scheduled,
+            (Reported::Nothing, false) => group.reported = Reported::Unschedulable,
+        }
+        let condition =
+            if is_scheduled { GroupCondition::Scheduled } else { GroupCondition::Unschedulable { message: why_not.to_owned() } };
+        self.pending_actions.push_back(Action::ReportGroup { group: key.clone(), condition });
     }
 }

@@ -1,4 +1,4 @@
-//! The core's part in dynamic resource allocation: the updates of its kinds, and the steps of `claimed_pods`.
+//! The core's part in dynamic resource allocation: the updates of its kinds, and the steps of `device_pods`.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,20 +8,21 @@ use k8s_openapi::api::resource::{
 };
 use kube::Resource;
 use trireme_controlloop::{
-    ObjectKey, Update,
+    Update,
     meta::{controller_of, is_deleting},
 };
 use trireme_placement::resource_claims::consumers;
 
 use super::{
     SchedulerCore,
-    claimed_pods::{ClaimedPod, Stage},
+    device_pods::{DevicePod, Stage},
 };
 use crate::{
     action::{Action, split_update},
     devices::{
         claims::{allocation, extended_owner},
-        writes::{ClaimRelease, Outcome, ReleaseCause},
+        error::ResourceClaimError,
+        writes::{ClaimOutcome, ClaimRelease, ReleaseCause},
     },
     pod::PodInfo,
     queueing_hints::ClusterEvent,
@@ -77,12 +78,15 @@ impl SchedulerCore {
         }
         let owner = new.iter().chain(&old).find_map(|claim| extended_owner(claim)).map(Arc::from);
         let users: Vec<Arc<str>> = self.queue.users_of(&key).chain(owner).collect();
-        let may_help = old.as_ref().zip(new.as_ref()).is_none_or(|(old, new)| may_help_users(old, new));
+        let may_help = match (&old, &new) {
+            (Some(old), Some(new)) => may_help_users(old, new),
+            _ => true,
+        };
         for uid in users {
             if old.is_none() {
-                self.queue.hurry(&uid);
+                self.queue.activate_now_if_waiting(&uid);
             } else if may_help {
-                self.queue.wake(&uid, now);
+                self.queue.activate_after_backoff(&uid, now);
             }
             self.check_binding_conditions(&uid, now);
         }
@@ -95,15 +99,25 @@ impl SchedulerCore {
     }
 
     pub(super) fn reserve_claims(&mut self, reservation: Reservation) {
-        let Reservation { pod, node, claim_writes, .. } = &reservation;
-        self.due.push_back(Action::ReserveClaims { pod: Arc::clone(pod), node: Arc::clone(node), writes: claim_writes.clone() });
-        self.claimed.put(ClaimedPod { reservation, stage: Stage::Writing });
+        let Reservation { pod, node, resource_claim_writes, .. } = &reservation;
+        self.pending_actions.push_back(Action::ReserveResourceClaims {
+            pod: Arc::clone(pod),
+            node: Arc::clone(node),
+            writes: resource_claim_writes.clone(),
+        });
+        self.device_pods.put(DevicePod { reservation, stage: Stage::Writing });
     }
 
-    /// Takes the result of [`Action::ReserveClaims`], with one outcome for each write.
-    pub fn on_claims_written(&mut self, uid: &str, outcomes: &[Outcome], result: Result<(), String>, now: Duration) {
-        let Some(mut claimed) = self.claimed.take(uid) else { return };
-        let writes = &claimed.reservation.claim_writes;
+    /// Takes the result of [`Action::ReserveResourceClaims`], with one outcome for each write.
+    pub fn on_claims_written(
+        &mut self,
+        uid: &str,
+        outcomes: &[ClaimOutcome],
+        result: Result<(), ResourceClaimError>,
+        now: Duration,
+    ) {
+        let Some(mut device_pod) = self.device_pods.take(uid) else { return };
+        let writes = &device_pod.reservation.resource_claim_writes;
         assert_eq!(writes.len(), outcomes.len(), "each write has an outcome");
         for (write, outcome) in writes.iter().zip(outcomes) {
             if self.cluster.change_devices(|view| view.finish(uid, write, outcome)) {
@@ -111,62 +125,64 @@ impl SchedulerCore {
             }
             if result.is_err() {
                 let users: Vec<Arc<str>> = self.queue.users_of(&write.key()).collect();
-                users.iter().for_each(|user| self.queue.wake(user, now));
+                for user in &users {
+                    self.queue.activate_after_backoff(user, now);
+                }
             }
         }
         if !self.assumed.contains(uid) {
-            return self.give_up(claimed, now);
+            return self.release_devices(device_pod, now);
         }
-        claimed.stage = Stage::Waiting { until: now + claimed.reservation.pod.profile.device_binding_timeout };
+        device_pod.stage = Stage::Waiting { until: now + device_pod.reservation.pod.profile.device_binding_timeout };
         match result {
-            Ok(()) => self.advance_claimed(claimed, now),
-            Err(why) => self.fail_claimed(claimed, &why, now),
+            Ok(()) => self.advance_device_pod(device_pod, now),
+            Err(error) => self.fail_device_pod(device_pod, &error, now),
         }
     }
 
     pub(super) fn check_binding_conditions(&mut self, uid: &str, now: Duration) {
-        if matches!(self.claimed.stage(uid), Some(Stage::Waiting { .. }))
-            && let Some(claimed) = self.claimed.take(uid)
+        if matches!(self.device_pods.stage(uid), Some(Stage::Waiting { .. }))
+            && let Some(device_pod) = self.device_pods.take(uid)
         {
-            self.advance_claimed(claimed, now);
+            self.advance_device_pod(device_pod, now);
         }
     }
 
-    fn advance_claimed(&mut self, mut claimed: ClaimedPod, now: Duration) {
-        match claimed.unready_claim(self.cluster.devices()) {
-            Ok(Some(key)) if matches!(claimed.stage, Stage::Waiting { until } if until <= now) => {
-                self.fail_claimed(claimed, &format!("device binding timeout: claim={}", key.name), now);
+    fn advance_device_pod(&mut self, mut device_pod: DevicePod, now: Duration) {
+        match device_pod.unready_claim(self.cluster.devices()) {
+            Ok(Some(key)) if matches!(device_pod.stage, Stage::Waiting { until } if until <= now) => {
+                self.fail_device_pod(device_pod, &ResourceClaimError::BindingTimeout { claim: key.name }, now);
             }
-            Ok(Some(_)) => self.claimed.put(claimed),
+            Ok(Some(_)) => self.device_pods.put(device_pod),
             Ok(None) => {
-                let Reservation { pod, node, volume_writes, .. } = &mut claimed.reservation;
-                self.bind_volumes(Arc::clone(pod), Arc::clone(node), volume_writes.take(), now);
-                self.claimed.put(ClaimedPod { stage: Stage::Binding, ..claimed });
+                let Reservation { pod, node, volume_writes, .. } = &mut device_pod.reservation;
+                self.bind_volumes_then_pod(Arc::clone(pod), Arc::clone(node), volume_writes.take(), now);
+                self.device_pods.put(DevicePod { stage: Stage::Binding, ..device_pod });
             }
-            Err(why) => self.fail_claimed(claimed, &why, now),
+            Err(error) => self.fail_device_pod(device_pod, &error, now),
         }
     }
 
-    fn fail_claimed(&mut self, claimed: ClaimedPod, why: &str, now: Duration) {
-        let pod = Arc::clone(&claimed.reservation.pod);
-        let message = format!("running PreBind plugin \"DynamicResources\": {why}");
-        self.due.push_back(Action::ReportBinding { pod: Arc::clone(&pod), message });
-        self.give_up(claimed, now);
+    fn fail_device_pod(&mut self, device_pod: DevicePod, error: &ResourceClaimError, now: Duration) {
+        let pod = Arc::clone(&device_pod.reservation.pod);
+        let message = format!("running PreBind plugin \"DynamicResources\": {error}");
+        self.pending_actions.push_back(Action::WarnBindingProblem { pod: Arc::clone(&pod), message });
+        self.release_devices(device_pod, now);
         self.on_binding_failed(&pod.uid, now);
     }
 
     /// Undoes what is written to the claims, and the assumption of the volume writes that were not sent.
-    pub(super) fn give_up(&mut self, claimed: ClaimedPod, now: Duration) {
-        self.release_claims(&claimed.reservation.pod, claimed.releases());
-        if let Some(writes) = &claimed.reservation.volume_writes {
+    pub(super) fn release_devices(&mut self, device_pod: DevicePod, now: Duration) {
+        self.release_claims(&device_pod.reservation.pod, device_pod.releases());
+        if let Some(writes) = &device_pod.reservation.volume_writes {
             self.forget_volume_writes(writes, now);
         }
     }
 
     /// For a pod that is bound or gone. Once it is gone, the claims' controller removes its reservations.
-    pub(super) fn forget_claimed(&mut self, uid: &str, now: Duration) {
-        if self.claimed.stage(uid).is_some_and(|stage| stage != Stage::Writing)
-            && let Some(writes) = self.claimed.take(uid).and_then(|claimed| claimed.reservation.volume_writes)
+    pub(super) fn forget_device_pod(&mut self, uid: &str, now: Duration) {
+        if self.device_pods.stage(uid).is_some_and(|stage| stage != Stage::Writing)
+            && let Some(writes) = self.device_pods.take(uid).and_then(|device_pod| device_pod.reservation.volume_writes)
         {
             self.forget_volume_writes(&writes, now);
         }
@@ -175,20 +191,20 @@ impl SchedulerCore {
     /// The pod gets no node until the release has ended. Otherwise a slow release could take away what the next attempt reserves.
     pub(super) fn release_claims(&mut self, pod: &Arc<PodInfo>, claims: Vec<ClaimRelease>) {
         if !claims.is_empty() && self.cluster.change_devices(|view| view.releasing.insert(Arc::clone(&pod.uid))) {
-            self.due.push_back(Action::ReleaseClaims { pod: Arc::clone(pod), claims });
+            self.pending_actions.push_back(Action::ReleaseResourceClaims { pod: Arc::clone(pod), claims });
         }
     }
 
     /// Deletes the claims for extended resources that an earlier attempt or an earlier leader has left.
-    pub(super) fn release_leftovers(&mut self, pod: &Arc<PodInfo>) {
-        let release = |key: &ObjectKey| ClaimRelease { key: key.clone(), cause: ReleaseCause::Extended };
-        let leftovers = self.cluster.devices().extended_claims(pod).map(release).collect();
+    pub(super) fn release_stale_resource_claims(&mut self, pod: &Arc<PodInfo>) {
+        let keys = self.cluster.devices().extended_claims(pod);
+        let leftovers = keys.map(|key| ClaimRelease { key: key.clone(), cause: ReleaseCause::Extended }).collect();
         self.release_claims(pod, leftovers);
     }
 
-    /// Takes the end of [`Action::ReleaseClaims`], successful or not.
+    /// Takes the end of [`Action::ReleaseResourceClaims`], successful or not.
     pub fn on_claims_released(&mut self, uid: &str, now: Duration) {
         self.cluster.change_devices(|view| view.releasing.remove(uid));
-        self.queue.wake(uid, now);
+        self.queue.activate_after_backoff(uid, now);
     }
 }

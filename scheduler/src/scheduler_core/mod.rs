@@ -1,12 +1,13 @@
 //! The scheduler without I/O: updates of objects in, actions out. [`crate::driver`] connects it to the API server.
 
-mod claimed_pods;
 mod decisions;
+mod device_pods;
 mod devices;
 mod updates;
 
 use std::{
     collections::{HashSet, VecDeque},
+    fmt::Display,
     sync::Arc,
     time::Duration,
 };
@@ -14,9 +15,10 @@ use std::{
 use trireme_controlloop::ObjectKey;
 use trireme_placement::volumes::VolumeWrite;
 
-use self::claimed_pods::ClaimedPods;
+use self::device_pods::DevicePods;
 use crate::{
     action::Action,
+    awaiting_volumes::{PodAwaitingVolumes, PodsAwaitingVolumes},
     cluster::Cluster,
     config::SchedulerConfig,
     forecast::Forecast,
@@ -25,7 +27,6 @@ use crate::{
     queue::{Attempts, PendingPods, SchedulingQueue},
     queueing_hints::{self, ClusterEvent},
     schedule::ScheduleAlgorithm,
-    waiting_pods::{WaitingPod, WaitingPods},
 };
 
 /// The kinds whose first list is complete.
@@ -33,7 +34,7 @@ use crate::{
 struct ListedKinds {
     nodes: bool,
     pods: bool,
-    claims: bool,
+    pvcs: bool,
     volumes: bool,
     namespaces: bool,
     services: bool,
@@ -48,12 +49,12 @@ pub struct SchedulerCore {
     algorithm: ScheduleAlgorithm,
     /// Pods that are assigned to a node in `cluster`, but whose binding the watch has not delivered yet.
     assumed: HashSet<Arc<str>>,
-    /// The assumed pods whose claims are not bound yet.
-    waiting: WaitingPods,
+    /// The assumed pods whose PVCs are not bound yet.
+    awaiting_volumes: PodsAwaitingVolumes,
     /// The assumed pods with ResourceClaims.
-    claimed: ClaimedPods,
-    /// Actions that are decided. They come before the next pod of the queue.
-    due: VecDeque<Action>,
+    device_pods: DevicePods,
+    /// The actions that are decided and that the driver has not fetched yet. They come before the next pod of the queue.
+    pending_actions: VecDeque<Action>,
     listed: ListedKinds,
     /// How often it has searched for pods to preempt.
     preemption_attempts: u64,
@@ -76,9 +77,9 @@ impl SchedulerCore {
             queue: SchedulingQueue::new(config.backoff),
             algorithm: ScheduleAlgorithm::new(config.seed),
             assumed: HashSet::new(),
-            waiting: WaitingPods::default(),
-            claimed: ClaimedPods::default(),
-            due: VecDeque::new(),
+            awaiting_volumes: PodsAwaitingVolumes::default(),
+            device_pods: DevicePods::default(),
+            pending_actions: VecDeque::new(),
             listed: ListedKinds::default(),
             preemption_attempts: 0,
         }
@@ -88,7 +89,7 @@ impl SchedulerCore {
     pub fn is_ready(&self) -> bool {
         self.listed.nodes
             && self.listed.pods
-            && self.listed.claims
+            && self.listed.pvcs
             && self.listed.volumes
             && self.listed.namespaces
             && self.listed.services
@@ -96,12 +97,12 @@ impl SchedulerCore {
 
     /// Whether a pod can be scheduled now.
     pub fn has_work(&self) -> bool {
-        self.is_ready() && (self.queue.has_active() || !self.due.is_empty())
+        self.is_ready() && (self.queue.has_active() || !self.pending_actions.is_empty())
     }
 
     /// Whether [`Self::next`] would return an action that is already decided, without trying another pod.
     pub fn has_decided_action(&self) -> bool {
-        !self.due.is_empty()
+        !self.pending_actions.is_empty()
     }
 
     pub fn attempts(&self, uid: &str) -> Attempts {
@@ -118,7 +119,7 @@ impl SchedulerCore {
 
     /// A copy of the view with the pods that wait for a node. `None` until [`Self::is_ready`].
     pub fn forecast(&self) -> Option<Forecast> {
-        self.is_ready().then(|| Forecast::new(self.cluster.clone(), self.queue.waiting_pods()))
+        self.is_ready().then(|| Forecast::new(self.cluster.clone(), self.queue.unassigned_pods()))
     }
 
     /// Whether the pod still waits for a node.
@@ -126,26 +127,26 @@ impl SchedulerCore {
         self.queue.get(uid).is_some()
     }
 
-    /// Moves pods whose back-off or longest wait is over to the active queue, and reports claims that are slow to bind.
+    /// Moves pods whose back-off or longest wait is over to the active queue, and reports PVCs that are slow to bind.
     pub fn advance(&mut self, now: Duration) {
         self.queue.advance(now);
-        while let Some((_, uid)) = self.claimed.next_deadline().filter(|(until, _)| *until <= now).cloned() {
+        while let Some((_, uid)) = self.device_pods.next_deadline().filter(|(until, _)| *until <= now).cloned() {
             self.check_binding_conditions(&uid, now);
         }
-        while let Some(waiting) = self.waiting.pop_alarm(now) {
-            if let Ok(Some(claim)) = waiting.unbound_claim(&self.cluster, now) {
+        while let Some(waiting) = self.awaiting_volumes.pop_alarm(now) {
+            if let Ok(Some(claim)) = waiting.unbound_pvc(&self.cluster, now) {
                 let message = format!("waiting for persistentvolumeclaim {claim:?} to be bound for node {:?}", waiting.node);
-                self.due.push_back(Action::ReportBinding { pod: waiting.pod, message });
+                self.pending_actions.push_back(Action::WarnBindingProblem { pod: waiting.pod, message });
             } else {
-                self.check_waiting_pod(waiting, now);
+                self.bind_if_volumes_are_bound(waiting, now);
             }
         }
     }
 
     /// When [`Self::advance`] has something to do.
     pub fn next_wake(&self) -> Option<Duration> {
-        let deadline = self.claimed.next_deadline().map(|(until, _)| *until);
-        self.queue.next_timer().into_iter().chain(self.waiting.next_alarm()).chain(deadline).min()
+        let deadline = self.device_pods.next_deadline().map(|(until, _)| *until);
+        self.queue.next_timer().into_iter().chain(self.awaiting_volumes.next_alarm()).chain(deadline).min()
     }
 
     /// Retries the unschedulable pods that the event may help.
@@ -154,45 +155,45 @@ impl SchedulerCore {
         self.queue.requeue_if(now, |pod, plugin| queueing_hints::may_help(event, pod, plugin, namespaces));
     }
 
-    fn on_claim_changed(&mut self, claim: &ObjectKey, now: Duration) {
+    fn on_pvc_changed(&mut self, claim: &ObjectKey, now: Duration) {
         // No pod has been tried during the first lists.
         if self.is_ready() {
-            for waiting in self.waiting.using(claim) {
-                self.check_waiting_pod(waiting, now);
+            for waiting in self.awaiting_volumes.using(claim) {
+                self.bind_if_volumes_are_bound(waiting, now);
             }
-            self.requeue_pods(ClusterEvent::ClaimChanged(claim), now);
+            self.requeue_pods(ClusterEvent::PvcChanged(claim), now);
         }
     }
 
-    fn check_waiting_pod(&mut self, waiting: WaitingPod, now: Duration) {
-        match waiting.unbound_claim(&self.cluster, now) {
+    fn bind_if_volumes_are_bound(&mut self, waiting: PodAwaitingVolumes, now: Duration) {
+        match waiting.unbound_pvc(&self.cluster, now) {
             Ok(Some(_)) => {}
             Ok(None) => {
-                self.waiting.remove(&waiting.pod.uid);
-                self.due.push_back(Action::Bind { pod: waiting.pod, node: waiting.node });
+                self.awaiting_volumes.remove(&waiting.pod.uid);
+                self.pending_actions.push_back(Action::Bind { pod: waiting.pod, node: waiting.node });
             }
-            Err(why) => self.stop_waiting(&waiting.pod.uid, &why, now),
+            Err(why) => self.fail_volume_binding(&waiting.pod.uid, why, now),
         }
     }
 
-    fn stop_waiting(&mut self, uid: &str, why: &str, now: Duration) {
-        if let Some(WaitingPod { pod, .. }) = self.waiting.remove(uid) {
+    fn fail_volume_binding(&mut self, uid: &str, why: impl Display, now: Duration) {
+        if let Some(PodAwaitingVolumes { pod, .. }) = self.awaiting_volumes.remove(uid) {
             let message = format!("running PreBind plugin \"VolumeBinding\": binding volumes: {why}");
-            self.due.push_back(Action::ReportBinding { pod, message });
+            self.pending_actions.push_back(Action::WarnBindingProblem { pod, message });
             self.on_binding_failed(uid, now);
         }
     }
 
     /// Undoes the assignment of a pod, and the assumption of those writes of [`Action::BindVolumes`] that were not made.
     pub fn on_volume_writes_failed(&mut self, uid: &str, writes: &[VolumeWrite], why: &str, now: Duration) {
-        self.stop_waiting(uid, why, now);
+        self.fail_volume_binding(uid, why, now);
         self.forget_volume_writes(writes, now);
     }
 
     fn forget_volume_writes(&mut self, writes: &[VolumeWrite], now: Duration) {
         let claims: Vec<ObjectKey> = writes.iter().filter_map(|write| self.cluster.storage.forget(write)).collect();
         for claim in &claims {
-            self.on_claim_changed(claim, now);
+            self.on_pvc_changed(claim, now);
         }
         self.requeue_pods(ClusterEvent::StorageOfferChanged, now);
     }
@@ -203,8 +204,8 @@ impl SchedulerCore {
         if !self.assumed.remove(uid) {
             return;
         }
-        if let Some(claimed) = self.claimed.take(uid) {
-            self.give_up(claimed, now);
+        if let Some(device_pod) = self.device_pods.take(uid) {
+            self.release_devices(device_pod, now);
         }
         if let Some((pod, _)) = self.cluster.remove_pod(uid) {
             self.queue.back_off(uid, now);

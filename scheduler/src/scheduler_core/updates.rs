@@ -7,7 +7,7 @@ use kube::Resource;
 use trireme_controlloop::{ObjectKey, Update};
 use trireme_placement::volumes::{Claim, Volume, VolumeExt};
 
-use super::{SchedulerCore, claimed_pods::Stage};
+use super::{SchedulerCore, device_pods::Stage};
 use crate::{
     action::{ObjectUpdate, split_update},
     node::NodeSpec,
@@ -22,7 +22,7 @@ impl SchedulerCore {
         match update {
             ObjectUpdate::Node(update) => self.apply_node(update, now),
             ObjectUpdate::Pod(update) => self.apply_pod(update, now),
-            ObjectUpdate::Claim(update) => self.apply_claim(update, now),
+            ObjectUpdate::Pvc(update) => self.apply_pvc(update, now),
             ObjectUpdate::Volume(update) => self.apply_volume(update, now),
             ObjectUpdate::StorageClass(update) => self.apply_class(update, now),
             ObjectUpdate::Budget(Update::Present(budget)) => self.cluster.budgets.set(&budget),
@@ -111,12 +111,17 @@ impl SchedulerCore {
         if has_ended(object) {
             return self.remove_pod(&pod.uid, now);
         }
-        if let Some(node) = &pod.required_node {
+        if let Some(node) = &pod.node_name {
             return self.set_assigned_pod(&pod, node, now);
         }
-        let stops_waiting = pod.terminating
-            && (self.waiting.remove(&pod.uid).is_some() || self.claimed.stage(&pod.uid).is_some_and(|it| it != Stage::Binding));
-        if self.assumed.contains(&pod.uid) && !stops_waiting {
+        // An assumed pod that is deleted before its `Bind` was issued gives up its node.
+        let mut gives_up_node = false;
+        if pod.terminating {
+            let awaited_volumes = self.awaiting_volumes.remove(&pod.uid).is_some();
+            let awaits_devices = self.device_pods.stage(&pod.uid).is_some_and(|stage| stage != Stage::Binding);
+            gives_up_node = awaited_volumes || awaits_devices;
+        }
+        if self.assumed.contains(&pod.uid) && !gives_up_node {
             // This update is older than the binding.
             return;
         }
@@ -134,24 +139,24 @@ impl SchedulerCore {
 
     fn set_assigned_pod(&mut self, pod: &Arc<PodInfo>, node: &str, now: Duration) {
         self.queue.remove(&pod.uid, now);
-        self.waiting.remove(&pod.uid);
-        self.forget_claimed(&pod.uid, now);
+        self.awaiting_volumes.remove(&pod.uid);
+        self.forget_device_pod(&pod.uid, now);
         let was_assumed = self.assumed.remove(&pod.uid);
         let old = self.cluster.assigned_pod(&pod.uid).cloned();
         if old.as_ref() == Some(pod) {
             return;
         }
         self.cluster.assign(pod, node);
-        match old.filter(|_| !was_assumed) {
-            None => self.requeue_pods(ClusterEvent::AssignedPodAdded(pod), now),
-            Some(old) => self.requeue_pods(ClusterEvent::AssignedPodUpdated { old: &old, new: pod }, now),
+        match old {
+            Some(old) if !was_assumed => self.requeue_pods(ClusterEvent::AssignedPodUpdated { old: &old, new: pod }, now),
+            _ => self.requeue_pods(ClusterEvent::AssignedPodAdded(pod), now),
         }
     }
 
     fn remove_pod(&mut self, uid: &str, now: Duration) {
         self.queue.remove(uid, now);
-        self.waiting.remove(uid);
-        self.forget_claimed(uid, now);
+        self.awaiting_volumes.remove(uid);
+        self.forget_device_pod(uid, now);
         self.assumed.remove(uid);
         if let Some(pod) = self.cluster.remove_nomination(uid) {
             self.requeue_pods(ClusterEvent::AssignedPodDeleted(&pod), now);
@@ -161,18 +166,18 @@ impl SchedulerCore {
         }
     }
 
-    fn apply_claim(&mut self, update: Update<Claim>, now: Duration) {
+    fn apply_pvc(&mut self, update: Update<Claim>, now: Duration) {
         match update {
             Update::Present(claim) => {
                 let key = ObjectKey::of(&claim);
                 self.cluster.storage.observe_claim(claim);
-                self.on_claim_changed(&key, now);
+                self.on_pvc_changed(&key, now);
             }
             Update::Gone { key, .. } => {
                 self.cluster.storage.remove_claim(&key);
-                self.on_claim_changed(&key, now);
+                self.on_pvc_changed(&key, now);
             }
-            Update::Listed => self.listed.claims = true,
+            Update::Listed => self.listed.pvcs = true,
         }
     }
 
@@ -180,17 +185,28 @@ impl SchedulerCore {
         let volumes = &mut self.cluster.storage.volumes;
         let (old_claim, new_claim) = match update {
             Update::Present(volume) => {
-                let claims = (volumes.get(&ObjectKey::of(&volume).name).and_then(VolumeExt::claim_key), volume.claim_key());
+                let old_claim = volumes.get(&ObjectKey::of(&volume).name).and_then(VolumeExt::claim_key);
+                let new_claim = volume.claim_key();
                 volumes.observe(Arc::new(volume));
-                if claims.1.is_none() {
+                if new_claim.is_none() {
                     self.requeue_pods(ClusterEvent::StorageOfferChanged, now);
                 }
-                claims
+                (old_claim, new_claim)
             }
             Update::Gone { key, .. } => (volumes.remove(&key.name).and_then(|volume| volume.get().claim_key()), None),
-            Update::Listed => return self.listed.volumes = true,
+            Update::Listed => {
+                self.listed.volumes = true;
+                return;
+            }
         };
-        old_claim.iter().filter(|_| old_claim != new_claim).chain(&new_claim).for_each(|claim| self.on_claim_changed(claim, now));
+        if old_claim != new_claim
+            && let Some(claim) = &old_claim
+        {
+            self.on_pvc_changed(claim, now);
+        }
+        if let Some(claim) = &new_claim {
+            self.on_pvc_changed(claim, now);
+        }
     }
 
     fn apply_class(&mut self, update: Update<StorageClass>, now: Duration) {

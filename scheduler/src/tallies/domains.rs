@@ -33,7 +33,7 @@ impl Domains {
         domains
     }
 
-    pub fn of(&self, node: NodeIndex) -> Option<Domain> {
+    pub fn domain_of(&self, node: NodeIndex) -> Option<Domain> {
         self.of_node.get(node).copied().flatten()
     }
 }

@@ -21,7 +21,7 @@ struct Latest {
 
 impl KeptTallies {
     /// All calls must be for the same cluster.
-    pub fn of(&mut self, pod: &Arc<PodInfo>, cluster: &Cluster) -> &Tallies {
+    pub fn for_pod(&mut self, pod: &Arc<PodInfo>, cluster: &Cluster) -> &Tallies {
         let rules = filter_rules(pod, cluster);
         let usable = self.latest.take().filter(|latest| {
             latest.tallies.can_follow(&cluster.journal, latest.position)

@@ -61,6 +61,11 @@ impl Rule {
         Self { effect, topology_key: Arc::clone(&term.topology_key), inclusion: Inclusion::all_nodes(), pods }
     }
 
+    /// The rule for a term of the new pod itself. It counts the pods that match the term.
+    fn of_own_term(term: &AffinityTerm, effect: Effect) -> Self {
+        Self::of_term(term, effect, PodSet::Matching([term.clone()].into()))
+    }
+
     /// Whether the rules differ at most in the pods that they count.
     pub fn is_like(&self, other: &Self) -> bool {
         (self.effect, &self.topology_key, &self.inclusion) == (other.effect, &other.topology_key, &other.inclusion)
@@ -80,13 +85,12 @@ pub fn rules(pod: &PodInfo, cluster: &Cluster) -> Vec<Rule> {
         let effect = Effect::HardSpread { max_skew: spread.max_skew, min_domains: spread.min_domains, own };
         rules.push(Rule::of_spread(spread, effect));
     }
-    let matching = |term: &AffinityTerm, effect| Rule::of_term(term, effect, PodSet::Matching([term.clone()].into()));
     let checks_affinity = pod.profile.runs(Plugin::InterPodAffinity);
     if checks_affinity {
         let all = PodSet::Matching(pod.affinity.required.as_slice().into());
         let effect = Effect::Affinity { matches_itself: all.count_of(pod, cluster) > 0 };
         rules.extend(pod.affinity.required.iter().map(|term| Rule::of_term(term, effect, all.clone())));
-        rules.extend(pod.affinity.required_anti.iter().map(|term| matching(term, Effect::AntiAffinity)));
+        rules.extend(pod.affinity.required_anti.iter().map(|term| Rule::of_own_term(term, Effect::AntiAffinity)));
     }
     // The index has the terms of required anti-affinity first.
     for (role, entry) in cluster.terms.entries() {
@@ -94,11 +98,15 @@ pub fn rules(pod: &PodInfo, cluster: &Cluster) -> Vec<Rule> {
             TermRole::RequiredAntiAffinity => checks_affinity.then_some(Effect::ExistingAntiAffinity),
             _ => role.weight_for(pod).map(|weight| Effect::Preference { weight }),
         };
-        if let Some(effect) = effect.filter(|_| entry.term.matches(pod.namespace(), pod.labels(), cluster.namespaces())) {
+        if let Some(effect) = effect
+            && entry.term.matches(pod.namespace(), pod.labels(), cluster.namespaces())
+        {
             rules.push(Rule::of_term(&entry.term, effect, PodSet::WithTerm((role, Arc::clone(&entry.term.identity)))));
         }
     }
-    rules.extend(pod.affinity.preferred.iter().map(|(weight, term)| matching(term, Effect::Preference { weight: *weight })));
+    rules.extend(
+        pod.affinity.preferred.iter().map(|(weight, term)| Rule::of_own_term(term, Effect::Preference { weight: *weight })),
+    );
     for spread in spreading::soft(pod, cluster) {
         let effect = Effect::SoftSpread { max_skew: spread.max_skew };
         rules.push(Rule::of_spread(spread, effect));

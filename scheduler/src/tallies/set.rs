@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     cluster::Cluster,
-    journal::{Change, Journal},
+    journal::{Journal, NodeChange},
     node::NodeIndex,
     pod::PodInfo,
     rejection::Rejection,
@@ -18,11 +18,11 @@ pub struct Tallies(pub Vec<Tally>);
 
 impl Tallies {
     pub fn new(rules: Vec<Rule>, subject: &PodInfo, cluster: &Cluster, cache: &mut DomainCache) -> Self {
-        let tally = |rule: Rule| {
+        let tallies = rules.into_iter().map(|rule| {
             let domains = cache.get(&rule.topology_key, cluster);
             Tally::new(rule, domains, subject, cluster)
-        };
-        Self(rules.into_iter().map(tally).collect())
+        });
+        Self(tallies.collect())
     }
 
     /// Counts a pod that was assigned to a node (`sign` 1) or removed from it (-1). Returns whether a filter counts it.
@@ -45,11 +45,11 @@ impl Tallies {
     }
 
     /// Applies an entry of the cluster's journal. Returns whether a filter counts it.
-    pub(crate) fn follow(&mut self, change: &Change, node: NodeIndex, subject: &PodInfo, cluster: &Cluster) -> bool {
+    pub(crate) fn follow(&mut self, change: &NodeChange, node: NodeIndex, subject: &PodInfo, cluster: &Cluster) -> bool {
         match change {
-            Change::Assigned(pod) => self.count(pod, node, 1, subject, cluster),
-            Change::Unassigned(pod) => self.count(pod, node, -1, subject, cluster),
-            Change::Nominations | Change::Devices | Change::Taints => false,
+            NodeChange::Assigned(pod) => self.count(pod, node, 1, subject, cluster),
+            NodeChange::Unassigned(pod) => self.count(pod, node, -1, subject, cluster),
+            NodeChange::Nominations | NodeChange::Devices | NodeChange::Taints => false,
         }
     }
 

@@ -48,7 +48,7 @@ impl Tally {
         let mut eligible = HashSet::new();
         if matches!(rule.effect, Effect::HardSpread { .. }) {
             let included = cluster.nodes().filter(|(_, node, spec)| rule.inclusion.includes(subject, node, spec));
-            eligible.extend(included.filter_map(|(index, ..)| domains.of(index)));
+            eligible.extend(included.filter_map(|(index, ..)| domains.domain_of(index)));
         }
         let pods = rule.pods.clone();
         let mut tally = Self {
@@ -65,14 +65,16 @@ impl Tally {
 
     /// Starts again with other pods.
     pub fn count_instead(&mut self, pods: PodSet, subject: &PodInfo, cluster: &Cluster) {
-        (self.by_node, self.by_domain, self.histogram) = Default::default();
-        pods.for_each(cluster, |node, count| self.add(node, count as i64, subject, cluster));
+        self.by_node = HashMap::new();
+        self.by_domain = HashMap::new();
+        self.histogram = BTreeMap::new();
+        pods.visit(cluster, |node, count| self.add(node, count as i64, subject, cluster));
         self.rule.pods = pods;
     }
 
     /// Counts more pods on a node, or fewer.
     pub fn add(&mut self, index: NodeIndex, pods: i64, subject: &PodInfo, cluster: &Cluster) {
-        let (Some(domain), Some((node, spec))) = (self.domains.of(index), cluster.node(index)) else { return };
+        let (Some(domain), Some((node, spec))) = (self.domains.domain_of(index), cluster.node(index)) else { return };
         let is_included = self.rule.inclusion.includes(subject, node, spec);
         if is_included || self.counts_single_nodes() {
             add_to(&mut self.by_node, index, pods);
@@ -103,7 +105,7 @@ impl Tally {
     }
 
     pub fn cell(&self, node: NodeIndex) -> Cell {
-        match self.domains.of(node) {
+        match self.domains.domain_of(node) {
             None => Cell::Unlabeled,
             Some(domain) if self.domains.nodes[domain].len() > 1 && !self.counts_single_nodes() => Cell::Shared(domain),
             Some(_) => Cell::Alone(self.by_node.get(&node).copied().unwrap_or(0)),
@@ -122,7 +124,7 @@ impl Tally {
     /// The number of pods in the eligible domain with the fewest. Zero if there are fewer such domains than `min_domains`.
     pub fn fewest(&self, min_domains: i64) -> i64 {
         let all_have_pods = self.by_domain.len() == self.eligible_domains && self.eligible_domains as i64 >= min_domains;
-        self.histogram.keys().next().filter(|_| all_have_pods).copied().unwrap_or(0)
+        if all_have_pods { self.histogram.keys().next().copied().unwrap_or(0) } else { 0 }
     }
 }
 

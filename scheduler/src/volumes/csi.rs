@@ -28,7 +28,7 @@ struct Room {
 }
 
 /// A class, and the key and the value of a label that a node needs. Both are empty if the selector has no `matchLabels`.
-type RoomPlace = (String, String, String);
+type RoomIndexKey = (String, String, String);
 type ByText<T> = HashMap<String, T>;
 
 #[derive(Clone, Debug, Default)]
@@ -39,8 +39,8 @@ pub struct CsiView {
     attachment_nodes: ByText<String>,
     /// By node and by the name of the attachment: the name of the PersistentVolume.
     attachments: ByText<ByText<String>>,
-    room_places: HashMap<ObjectKey, RoomPlace>,
-    /// By the parts of [`RoomPlace`]. A driver of local disks has one for each node, so a node looks only at its own.
+    room_index_keys: HashMap<ObjectKey, RoomIndexKey>,
+    /// By the parts of [`RoomIndexKey`]. A driver of local disks has one for each node, so a node looks only at its own.
     rooms: ByText<ByText<ByText<HashMap<ObjectKey, Room>>>>,
     /// The kinds whose first list is not complete.
     pub unlisted: BTreeSet<&'static str>,
@@ -106,7 +106,7 @@ impl CsiView {
     }
 
     pub fn set_capacity(&mut self, key: &ObjectKey, capacity: Option<&CSIStorageCapacity>) {
-        if let Some((class, label, value)) = self.room_places.remove(key) {
+        if let Some((class, label, value)) = self.room_index_keys.remove(key) {
             let remove = |rooms: &mut HashMap<ObjectKey, Room>| rooms.remove(key).is_some() && rooms.is_empty();
             shrink(&mut self.rooms, &class, |labels| shrink(labels, &label, |values| shrink(values, &value, remove)));
         }
@@ -119,7 +119,7 @@ impl CsiView {
         let (label, value) =
             topology.match_labels.iter().flatten().next().map(|(key, it)| (key.clone(), it.clone())).unwrap_or_default();
         let class = capacity.storage_class_name.clone();
-        self.room_places.insert(key.clone(), (class.clone(), label.clone(), value.clone()));
+        self.room_index_keys.insert(key.clone(), (class.clone(), label.clone(), value.clone()));
         let rooms = self.rooms.entry(class).or_default().entry(label).or_default().entry(value).or_default();
         rooms.insert(key.clone(), Room { nodes: selector_with(Some(topology), Vec::new()), bytes: size.value() });
     }

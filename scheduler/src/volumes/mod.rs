@@ -1,6 +1,7 @@
-//! The claims of pods. [`view`] has the claims, volumes and classes, and [`topology`] says which nodes reach a volume. The filters
-//! in `plugins/volume_filters.rs` use both. A pod whose claims are not bound yet keeps its place on the node in `waiting_pods.rs`.
+//! The PVCs of pods. [`view`] has the PVCs, volumes and classes, and [`topology`] says which nodes reach a volume. The filters
+//! in `plugins/volume_filters.rs` use both. A pod whose PVCs are not bound yet stays assumed on its node (`awaiting_volumes.rs`).
 
 pub mod csi;
+pub mod error;
 pub mod topology;
 pub mod view;

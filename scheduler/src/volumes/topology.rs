@@ -50,11 +50,11 @@ impl<'a> PlacedVolume<'a> {
 
     /// A node without any zone or region reaches all zones. A volume's label can list several, separated by `__`.
     pub fn is_in_zone_of(&self, labels: &LabelMap) -> bool {
-        let matches = |&(key, fallback): &(&str, &str)| {
+        let matches_all = TOPOLOGY_LABELS.iter().all(|&(key, fallback)| {
             let Some(zones) = self.object.labels().get(key).filter(|zones| !zones.is_empty()) else { return true };
             labels.get(key).or_else(|| labels.get(fallback)).is_some_and(|own| zones.split("__").any(|zone| zone == own))
-        };
-        TOPOLOGY_LABELS.iter().all(matches) || !TOPOLOGY_LABELS.iter().any(|(key, _)| labels.contains_key(*key))
+        });
+        matches_all || !TOPOLOGY_LABELS.iter().any(|(key, _)| labels.contains_key(*key))
     }
 }
 
@@ -72,10 +72,13 @@ impl<'a> Candidates<'a> {
         let mut all = Self::default();
         for (position, volume) in volumes.into_iter().enumerate() {
             all.volumes.push(PlacedVolume::new(volume));
-            let mut add = |hostname| all.by_hostname.entry(hostname).or_default().push(position);
             match hostnames(volume) {
-                Some(hostnames) => hostnames.iter().for_each(|hostname| add(Some(hostname.as_str()))),
-                None => add(None),
+                Some(hostnames) => {
+                    for hostname in hostnames {
+                        all.by_hostname.entry(Some(hostname)).or_default().push(position);
+                    }
+                }
+                None => all.by_hostname.entry(None).or_default().push(position),
             }
         }
         all

@@ -10,7 +10,7 @@ use trireme_placement::{
     volumes::{Assumable, Claim, ClaimExt, VolumeExt, VolumeIndex, VolumeWrite, check_ephemeral_owner},
 };
 
-use super::csi::CsiView;
+use super::{csi::CsiView, error::PvcError};
 use crate::pod::PodInfo;
 
 #[derive(Clone, Debug, Default)]
@@ -59,26 +59,23 @@ impl StorageView {
         Some(key)
     }
 
-    /// One of a pod's claims.
-    ///
-    /// # Errors
-    /// Why the pod cannot use it on any node, in Kubernetes' words.
-    pub fn usable_claim(&self, pod: &PodInfo, used: &PodClaim) -> Result<&Claim, String> {
+    /// One of a pod's PVCs, unless the pod cannot use it on any node.
+    pub fn usable_pvc(&self, pod: &PodInfo, used: &PodClaim) -> Result<&Claim, PvcError> {
         let key = used.key(pod.namespace(), &pod.name);
-        let name = &key.name;
-        match (self.claims.get(&key).map(Assumable::get), used) {
-            (None, PodClaim::Named(_)) => Err(format!("persistentvolumeclaim {name:?} not found")),
-            (None, PodClaim::Ephemeral(_)) => {
-                Err(format!("waiting for ephemeral volume controller to create the persistentvolumeclaim {name:?}"))
-            }
-            (Some(claim), _) if claim.phase() == "Lost" => {
-                let volume = claim.volume_name().unwrap_or_default();
-                Err(format!("persistentvolumeclaim {name:?} bound to non-existent persistentvolume {volume:?}"))
-            }
-            (Some(claim), _) if is_deleting(&claim.metadata) => Err(format!("persistentvolumeclaim {name:?} is being deleted")),
-            (Some(claim), PodClaim::Ephemeral(_)) => check_ephemeral_owner(claim, &pod.name, &pod.uid).map(|()| &**claim),
-            (Some(claim), PodClaim::Named(_)) => Ok(claim),
+        let is_ephemeral = matches!(used, PodClaim::Ephemeral(_));
+        let Some(claim) = self.claim(&key) else {
+            return Err(if is_ephemeral { PvcError::EphemeralNotCreated(key.name) } else { PvcError::NotFound(key.name) });
+        };
+        if claim.phase() == "Lost" {
+            return Err(PvcError::Lost { pvc: key.name, volume: claim.volume_name().unwrap_or_default().to_owned() });
         }
+        if is_deleting(&claim.metadata) {
+            return Err(PvcError::BeingDeleted(key.name));
+        }
+        if is_ephemeral {
+            check_ephemeral_owner(claim, &pod.name, &pod.uid).map_err(PvcError::EphemeralNotOwned)?;
+        }
+        Ok(claim)
     }
 
     /// The nodes with pods that use the claim, if there are any.
@@ -87,13 +84,13 @@ impl StorageView {
     }
 
     pub fn add_user(&mut self, pod: &PodInfo, node: &Arc<str>) {
-        for claim in pod.claim_keys() {
+        for claim in pod.pvc_keys() {
             *self.users.entry(claim).or_default().entry(Arc::clone(node)).or_default() += 1;
         }
     }
 
     pub fn remove_user(&mut self, pod: &PodInfo, node: &str) {
-        for claim in pod.claim_keys() {
+        for claim in pod.pvc_keys() {
             let Some(nodes) = self.users.get_mut(&claim) else { continue };
             match nodes.get_mut(node) {
                 Some(count) if *count > 1 => *count -= 1,

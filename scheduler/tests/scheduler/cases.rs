@@ -78,7 +78,7 @@ fn run_step(step: &CaseStep, profile: &Arc<Profile>, cluster: &mut Cluster, algo
             }
             Decision::Unschedulable(diagnosis) => {
                 let plan = algorithm.preempt(&pod, cluster, &diagnosis);
-                result.message = Some(diagnosis.message(plan.as_ref().err().map(String::as_str)));
+                result.message = Some(diagnosis.message(plan.as_ref().err()));
                 let names = |plan: PreemptionPlan| plan.victims.iter().map(|victim| victim.name.to_string()).collect();
                 result.preempts = plan.ok().map(|plan| (plan.node.to_string(), names(plan)));
             }
@@ -94,7 +94,7 @@ fn run_case(case: &Case, seed: u64) {
     case.namespaces.iter().for_each(|(name, labels)| cluster.set_namespace(name, labels.clone()));
     case.services.iter().for_each(|(name, selector)| cluster.set_service("default", name, selector));
     for pod in case.pods.iter().flat_map(PodCase::infos) {
-        let node = pod.required_node.clone().expect("pods under `pods` need a node");
+        let node = pod.node_name.clone().expect("pods under `pods` need a node");
         cluster.assign(&pod, &node);
     }
     let mut algorithm = ScheduleAlgorithm::new(seed);

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use serde_json::{Value, json};
 use trireme_controlloop::{ObjectKey, Update};
 use trireme_scheduler::{
-    action::{Action, ObjectUpdate},
+    action::{Action, GroupCondition, ObjectUpdate},
     scheduler_core::SchedulerCore,
 };
 
@@ -22,7 +22,7 @@ struct Actions {
     /// Pods and their nodes.
     bound: Vec<(String, String)>,
     unschedulable: Vec<String>,
-    groups: Vec<Result<(), String>>,
+    groups: Vec<GroupCondition>,
 }
 
 impl Scheduler {
@@ -71,7 +71,7 @@ impl Scheduler {
             match action {
                 Action::Bind { pod, node } => actions.bound.push((pod.name.to_string(), node.to_string())),
                 Action::ReportUnschedulable { message, .. } => actions.unschedulable.push(message),
-                Action::ReportGroup { result, .. } => actions.groups.push(result),
+                Action::ReportGroup { condition, .. } => actions.groups.push(condition),
                 other => panic!("no pod has a volume: {other:?}"),
             }
         }
@@ -130,14 +130,17 @@ fn a_gang_is_bound_all_or_none() {
     scheduler.add_members("late", 1);
     let actions = scheduler.run();
     let why = "pod group is unschedulable: only 2 of 3 pods fit: 0/1 nodes are available: 1 Insufficient cpu.";
-    assert_eq!((actions.bound.len(), actions.unschedulable.len(), actions.groups), (0, 3, vec![Err(why.to_owned())]));
+    assert_eq!(
+        (actions.bound.len(), actions.unschedulable.len(), actions.groups),
+        (0, 3, vec![GroupCondition::Unschedulable { message: why.to_owned() }])
+    );
     scheduler.add_pods("{name: other, requests: {cpu: 4}}");
     assert_eq!(scheduler.run().bound.len(), 1, "the gang holds no room");
 
     scheduler.add_node("{name: b, allocatable: {cpu: 6}}");
     scheduler.add_members("surplus", 1);
     let actions = scheduler.run();
-    assert_eq!((actions.bound.len(), actions.groups), (3, vec![Ok(())]));
+    assert_eq!((actions.bound.len(), actions.groups), (3, vec![GroupCondition::Scheduled]));
     scheduler.delete_pod("other");
     assert_eq!(scheduler.run().bound.len(), 1, "further pods come one by one");
 }

@@ -22,7 +22,7 @@ fn forecast(nodes: &[Value], pods: &[Value]) -> Forecast {
     nodes.iter().for_each(|node| set_node(&mut cluster, &case(node.clone())));
     let mut pending = Vec::new();
     for pod in pods.iter().flat_map(|pod| case::<PodCase>(pod.clone()).infos()) {
-        match pod.required_node.clone() {
+        match pod.node_name.clone() {
             Some(node) => cluster.assign(&pod, &node),
             None => pending.push(pod),
         }

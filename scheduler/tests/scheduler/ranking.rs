@@ -10,7 +10,7 @@ use trireme_scheduler::{
     node::{HOSTNAME_LABEL, NodeIndex, NodeSpec, ZONE_LABEL},
     plugins::{self, Filters},
     pod::PodInfo,
-    preemption::PreemptionPlan,
+    preemption::{PreemptionError, PreemptionPlan},
     profile::Profile,
     rejection::Rejection,
     schedule::{Decision, ScheduleAlgorithm},
@@ -165,7 +165,7 @@ fn check_and_schedule(pod: &Arc<PodInfo>, cluster: &mut Cluster, algorithm: &mut
     prop_assert_eq!((diagnosis.message(None), &diagnosis.plugins), (full.message(None), &full.plugins));
 
     let [plan, fresh_plan] = [algorithm.preempt(pod, cluster, &diagnosis), fresh.preempt(pod, cluster, &full)];
-    let outcome = |plan: Result<PreemptionPlan, String>| plan.map(|plan| (plan.node, plan.victims));
+    let outcome = |plan: Result<PreemptionPlan, PreemptionError>| plan.map(|plan| (plan.node, plan.victims));
     prop_assert_eq!(outcome(plan.clone()), outcome(fresh_plan));
     if let Ok(plan) = plan {
         prop_assert!(fits_without(pod, &plan, None, cluster));

@@ -99,7 +99,7 @@ fn set(core: &mut SchedulerCore, id: &str, short: &Value, now: Duration) {
         "node" => ObjectUpdate::Node(update(id, short, now)),
         "pod" => ObjectUpdate::Pod(update(id, short, now)),
         "sc" => ObjectUpdate::StorageClass(update(id, short, now)),
-        "pvc" => ObjectUpdate::Claim(update(id, short, now)),
+        "pvc" => ObjectUpdate::Pvc(update(id, short, now)),
         "driver" => ObjectUpdate::CsiDriver(update(id, short, now)),
         "csinode" => ObjectUpdate::CsiNode(update(id, short, now)),
         "attachment" => ObjectUpdate::Attachment(update(id, short, now)),
@@ -121,7 +121,7 @@ fn describe(action: &Action) -> String {
         Action::ReportUnschedulable { pod, preemption: Some(plan), .. } => {
             format!("{} preempts {}", pod.name, plan.victims[0].name)
         }
-        Action::ReportUnschedulable { pod, message, .. } | Action::ReportBinding { pod, message } => {
+        Action::ReportUnschedulable { pod, message, .. } | Action::WarnBindingProblem { pod, message } => {
             format!("{}: {message}", pod.name)
         }
         other => panic!("no pod has a group or devices: {other:?}"),

@@ -12,7 +12,7 @@ use trireme_controlloop::{ObjectKey, Update};
 use trireme_scheduler::{
     SchedulerConfig,
     action::{Action, ObjectUpdate},
-    devices::writes::{ClaimRequest, ClaimWrite, Outcome},
+    devices::writes::{ClaimOutcome, ClaimRequest, ClaimWrite},
     pod::PodInfo,
     scheduler_core::SchedulerCore,
 };
@@ -108,17 +108,17 @@ impl Simulation {
         claim
     }
 
-    fn write_claim(&mut self, pod: &PodInfo, write: &ClaimWrite) -> Result<Outcome> {
+    fn write_claim(&mut self, pod: &PodInfo, write: &ClaimWrite) -> Result<ClaimOutcome> {
         let mut claim = (*write.claim).clone();
         if claim.metadata.uid.is_none() {
             claim = self.store_claim(claim);
         }
         while let ClaimRequest::Update(next) | ClaimRequest::UpdateStatus(next) =
-            write.next_step(&claim, pod, Timestamp::UNIX_EPOCH).map_err(anyhow::Error::msg)?
+            write.next_request(&claim, pod, Timestamp::UNIX_EPOCH)?
         {
             claim = self.store_claim(next);
         }
-        Ok(Outcome::Seen { uid: claim.metadata.uid.unwrap_or_default(), version: self.version })
+        Ok(ClaimOutcome::Seen { uid: claim.metadata.uid.unwrap_or_default(), version: self.version })
     }
 
     /// Carries out actions until a pod is bound. Returns false if none can be bound now.
@@ -133,8 +133,8 @@ impl Simulation {
                     self.apply(ObjectUpdate::Pod(Update::Present(pod)));
                     return Ok(true);
                 }
-                Some(Action::ReserveClaims { pod, writes, .. }) => {
-                    let outcomes: Vec<Outcome> =
+                Some(Action::ReserveResourceClaims { pod, writes, .. }) => {
+                    let outcomes: Vec<ClaimOutcome> =
                         writes.iter().map(|write| self.write_claim(&pod, write)).collect::<Result<_>>()?;
                     self.core.on_claims_written(&pod.uid, &outcomes, Ok(()), self.now);
                 }

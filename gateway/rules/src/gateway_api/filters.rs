@@ -1,15 +1,18 @@
-//! The filters of routes that name no other object. An error is a sentence for the status.
+//! The filters of routes that name no other object.
 
 use http::{HeaderValue, uri::PathAndQuery};
 use serde_json::Value;
 use trireme_schema::json::Json;
 
-use crate::table::{Cors, Filter, HeaderChanges, PathChange, Redirect, changeable_header};
+use crate::{
+    error::{RuleError, ValueError},
+    table::{Cors, Filter, HeaderChanges, PathChange, Redirect, changeable_header},
+};
 
 const CORS_MAX_AGE_SECONDS: u32 = 5;
 
 /// `None` for a type that is not among these.
-pub fn read(filter: &Value) -> Option<Result<Filter, String>> {
+pub fn read(filter: &Value) -> Option<Result<Filter, RuleError>> {
     Some(match filter["type"].text() {
         "RequestHeaderModifier" => header_changes(&filter["requestHeaderModifier"]).map(Filter::RequestHeaders),
         "ResponseHeaderModifier" => header_changes(&filter["responseHeaderModifier"]).map(Filter::ResponseHeaders),
@@ -27,22 +30,24 @@ fn text(value: &Value) -> Option<String> {
     value.as_str().map(str::to_owned)
 }
 
-fn header_changes(changes: &Value) -> Result<HeaderChanges, String> {
-    let header = |header: &Value| {
-        let name = changeable_header(header["name"].text())?;
-        let value = header["value"].text();
-        HeaderValue::try_from(value).map_err(|_| format!("the value of the header {name} has a control character"))?;
-        Ok((name, value.to_owned()))
-    };
-    let headers = |field: &str| changes[field].items().iter().map(header).collect::<Result<Vec<_>, String>>();
+fn header(header: &Value) -> Result<(String, String), ValueError> {
+    let name = changeable_header(header["name"].text())?;
+    let value = header["value"].text();
+    if HeaderValue::try_from(value).is_err() {
+        return Err(ValueError::ControlCharacterInHeader(name));
+    }
+    Ok((name, value.to_owned()))
+}
+
+fn header_changes(changes: &Value) -> Result<HeaderChanges, RuleError> {
     Ok(HeaderChanges {
-        set: headers("set")?,
-        add: headers("add")?,
+        set: changes["set"].items().iter().map(header).collect::<Result<_, _>>()?,
+        add: changes["add"].items().iter().map(header).collect::<Result<_, _>>()?,
         remove: changes["remove"].texts().map(changeable_header).collect::<Result<_, _>>()?,
     })
 }
 
-fn redirect(redirect: &Value) -> Result<Filter, String> {
+fn redirect(redirect: &Value) -> Result<Filter, RuleError> {
     Ok(Filter::Redirect(Redirect {
         scheme: text(&redirect["scheme"]),
         hostname: text(&redirect["hostname"]),
@@ -52,18 +57,18 @@ fn redirect(redirect: &Value) -> Result<Filter, String> {
     }))
 }
 
-fn path_change(change: &Value) -> Result<Option<PathChange>, String> {
-    let path = |field: &str| {
-        let path = change[field].text();
-        let is_valid =
-            path.is_empty() || (path.starts_with('/') && PathAndQuery::try_from(path).is_ok_and(|parsed| parsed.path() == path));
-        if is_valid { Ok(path.to_owned()) } else { Err(format!("{path:?} is not a valid path")) }
-    };
+fn valid_path(path: &str) -> Result<String, RuleError> {
+    let is_valid =
+        path.is_empty() || (path.starts_with('/') && PathAndQuery::try_from(path).is_ok_and(|parsed| parsed.path() == path));
+    if is_valid { Ok(path.to_owned()) } else { Err(RuleError::InvalidPath(path.to_owned())) }
+}
+
+fn path_change(change: &Value) -> Result<Option<PathChange>, RuleError> {
     match change["type"].text() {
         "" => Ok(None),
-        "ReplaceFullPath" => path("replaceFullPath").map(|path| Some(PathChange::Whole(path))),
-        "ReplacePrefixMatch" => path("replacePrefixMatch").map(|path| Some(PathChange::Prefix(path))),
-        other => Err(format!("the gateway does not support the path modifier {other}")),
+        "ReplaceFullPath" => Ok(Some(PathChange::Whole(valid_path(change["replaceFullPath"].text())?))),
+        "ReplacePrefixMatch" => Ok(Some(PathChange::Prefix(valid_path(change["replacePrefixMatch"].text())?))),
+        other => Err(RuleError::Unsupported { feature: "path modifier", name: other.to_owned() }),
     }
 }
 

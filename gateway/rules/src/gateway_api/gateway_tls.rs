@@ -69,12 +69,23 @@ pub fn client_certificate(gateway: &dyn Object, grants: &Grants<'_>, inputs: &In
         return Ok(None);
     }
     let reference = Reference::new(reference, SECRET, gateway.namespace());
-    grants.check(gateway, &reference)?;
+    read_certificate(gateway, &reference, "InvalidClientCertificateRef", grants, inputs).map(Some)
+}
+
+/// `invalid_reason` is the fault's reason if the reference is permitted, but does not lead to a usable certificate.
+pub fn read_certificate(
+    gateway: &dyn Object,
+    reference: &Reference<'_>,
+    invalid_reason: &'static str,
+    grants: &Grants<'_>,
+    inputs: &Inputs,
+) -> Result<Certificate, Fault> {
+    grants.check(gateway, reference)?;
     if !reference.is(SECRET) {
-        return Err(fault("InvalidClientCertificateRef", "a certificate must be in a Secret"));
+        return Err(fault(invalid_reason, "a certificate must be in a Secret"));
     }
-    let read = inputs.secrets.certificate(&reference.key).map_err(|why| fault("InvalidClientCertificateRef", why))?;
-    Ok(Some(read.certificate))
+    let read = inputs.secrets.certificate(&reference.key).map_err(|why| fault(invalid_reason, why.to_string()))?;
+    Ok(read.certificate)
 }
 
 /// Makes a route's rule one of this Gateway's listener.

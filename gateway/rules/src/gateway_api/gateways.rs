@@ -50,7 +50,7 @@ impl<'a> Gateway<'a> {
             for listener in listeners.iter_mut().filter(|listener| listener.is_accepted()) {
                 match ports.open(front, listener.public_port) {
                     Ok(port) => listener.port = Some(Port { proxies: proxies.clone(), ..port }),
-                    Err(why) => listener.refusal = Some(fault("PortUnavailable", why)),
+                    Err(why) => listener.refusal = Some(fault("PortUnavailable", why.to_string())),
                 }
             }
         }
@@ -141,7 +141,8 @@ fn refusal(gateway: &dyn Object) -> Option<Fault> {
 fn front(gateway: &dyn Object, class: &dyn Object, inputs: &Inputs) -> Result<Front, Fault> {
     let ObjectKey { namespace, name } = gateway.key();
     let service = ObjectKey::new(namespace, service_name("gateway", &name));
-    let mut front = Front::new(service, gateway.subject(), class.meta(), inputs).map_err(|why| fault("NoResources", why))?;
+    let mut front =
+        Front::new(service, gateway.subject(), class.meta(), inputs).map_err(|why| fault("NoResources", why.to_string()))?;
     let texts =
         |path: &str| gateway.spec().at(path).entries().map(|(key, value)| (key.clone(), value.text().to_owned())).collect();
     front.labels = texts("infrastructure.labels");

@@ -124,21 +124,14 @@ impl<'a> Listener<'a> {
     }
 
     fn read_certificates(&mut self, gateway: &dyn Object, grants: &Grants<'_>, inputs: &Inputs) {
-        let invalid = |why: String| fault("InvalidCertificateRef", why);
         let references = self.spec.at("tls.certificateRefs").items();
         if references.is_empty() {
-            self.unresolved = Some(invalid("the listener names no certificate".to_owned()));
+            self.unresolved = Some(fault("InvalidCertificateRef", "the listener names no certificate"));
         }
         for reference in references {
             let reference = Reference::new(reference, SECRET, gateway.namespace());
-            let read = grants.check(gateway, &reference).and_then(|()| {
-                if !reference.is(SECRET) {
-                    return Err(invalid("a certificate must be in a Secret".to_owned()));
-                }
-                inputs.secrets.certificate(&reference.key).map_err(invalid)
-            });
-            match read {
-                Ok(read) => self.certificates.push(read.certificate),
+            match gateway_tls::read_certificate(gateway, &reference, "InvalidCertificateRef", grants, inputs) {
+                Ok(certificate) => self.certificates.push(certificate),
                 Err(fault) => self.unresolved = Some(fault),
             }
         }

@@ -1,4 +1,4 @@
-//! The matches of HTTPRoutes and GRPCRoutes, and which one wins. An error is a sentence for the status.
+//! The matches of HTTPRoutes and GRPCRoutes, and which one wins.
 
 use std::cmp::Reverse;
 
@@ -7,6 +7,7 @@ use serde_json::Value;
 use trireme_schema::json::Json;
 
 use crate::{
+    error::RuleError,
     patterns::{enclosing_regex, regex},
     table::{Match, PathMatch, TextMatch},
 };
@@ -42,13 +43,13 @@ impl Rank {
     }
 }
 
-pub fn http(matched: &Value) -> Result<(Rank, Match), String> {
+pub fn http(matched: &Value) -> Result<(Rank, Match), RuleError> {
     let value = matched.at("path.value").as_str().unwrap_or("/");
     let path = match matched.at("path.type").text() {
         "Exact" => PathMatch::Exact(value.to_owned()),
         "" | "PathPrefix" => PathMatch::Prefix(value.to_owned()),
         "RegularExpression" => PathMatch::Regex(whole(value)?),
-        other => return Err(format!("the gateway does not support the path type {other}")),
+        other => return Err(RuleError::Unsupported { feature: "path type", name: other.to_owned() }),
     };
     let method = matched["method"].as_str().map(str::to_owned);
     let matches = Match { path, method, headers: headers(matched)?, query: named(&matched["queryParams"], str::to_owned)? };
@@ -56,7 +57,7 @@ pub fn http(matched: &Value) -> Result<(Rank, Match), String> {
 }
 
 /// The path of a call is `/SERVICE/METHOD`.
-pub fn grpc(matched: &Value) -> Result<(Rank, Match), String> {
+pub fn grpc(matched: &Value) -> Result<(Rank, Match), RuleError> {
     let service = matched.at("method.service").as_str();
     let method = matched.at("method.method").as_str();
     let path = match (matched.at("method.type").text(), service, method) {
@@ -85,23 +86,23 @@ pub fn enclosing(matched: &Value) -> (Rank, Match) {
 }
 
 /// An expression that must match the whole text.
-fn whole(pattern: &str) -> Result<String, String> {
+fn whole(pattern: &str) -> Result<String, RuleError> {
     let anchored = format!("^(?:{pattern})$");
     // By itself too, so that `a)|(b` is refused.
-    regex(pattern).and(regex(&anchored)).map_err(|why| format!("{pattern:?} is not a valid regular expression: {why}"))?;
+    regex(pattern).and(regex(&anchored)).map_err(|cause| RuleError::InvalidRegex { pattern: pattern.to_owned(), cause })?;
     Ok(anchored)
 }
 
-fn headers(matched: &Value) -> Result<Vec<(String, TextMatch)>, String> {
+fn headers(matched: &Value) -> Result<Vec<(String, TextMatch)>, RuleError> {
     let headers = named(&matched["headers"], str::to_lowercase)?;
     match headers.iter().find(|(name, _)| HeaderName::try_from(name).is_err()) {
-        Some((name, _)) => Err(format!("{name:?} is not a valid header name")),
+        Some((name, _)) => Err(RuleError::InvalidHeaderName(name.clone())),
         None => Ok(headers),
     }
 }
 
 /// Only the first condition for a name counts.
-fn named(conditions: &Value, normalize: fn(&str) -> String) -> Result<Vec<(String, TextMatch)>, String> {
+fn named(conditions: &Value, normalize: fn(&str) -> String) -> Result<Vec<(String, TextMatch)>, RuleError> {
     let mut matches: Vec<(String, TextMatch)> = Vec::new();
     for condition in conditions.items() {
         let name = normalize(condition["name"].text());
@@ -109,7 +110,7 @@ fn named(conditions: &Value, normalize: fn(&str) -> String) -> Result<Vec<(Strin
         let matched = match condition["type"].text() {
             "" | "Exact" => TextMatch::Exact(value.to_owned()),
             "RegularExpression" => TextMatch::Regex(whole(value)?),
-            other => return Err(format!("the gateway does not support the match type {other}")),
+            other => return Err(RuleError::Unsupported { feature: "match type", name: other.to_owned() }),
         };
         if !matches.iter().any(|(earlier, _)| *earlier == name) {
             matches.push((name, matched));

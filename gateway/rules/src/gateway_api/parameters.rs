@@ -14,15 +14,15 @@ pub fn trusted_proxies(class: &dyn Object, inputs: &Inputs) -> Result<TrustedPro
     if reference.is_null() {
         return Ok(TrustedProxies::default());
     }
-    let invalid = |why: String| fault("InvalidParameters", why);
     let reference = Reference::new(reference, CONFIG_MAP, "");
     if !reference.is(CONFIG_MAP) {
-        return Err(invalid("the parameters of the class must be a ConfigMap".to_owned()));
+        return Err(fault("InvalidParameters", "the parameters of the class must be a ConfigMap"));
     }
-    let mut settings = Annotations::of_settings(inputs.config_maps.entries(&reference.key).map_err(invalid)?);
+    let entries = inputs.config_maps.entries(&reference.key).map_err(|why| fault("InvalidParameters", why.to_string()))?;
+    let mut settings = Annotations::of_settings(entries);
     let proxies = proxies::read(&mut settings);
     match settings.finish().into_iter().next() {
-        Some(problem) => Err(invalid(problem.cause)),
+        Some(problem) => Err(fault("InvalidParameters", problem.cause)),
         None => Ok(proxies),
     }
 }

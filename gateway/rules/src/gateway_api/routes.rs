@@ -17,6 +17,7 @@ use super::{
 };
 use crate::{
     backends::{PortReference, is_front, service_port, upstream},
+    error::{ReferenceError, RuleError},
     inputs::Inputs,
     kinds::{Object, Reference, SERVICE},
     shards::{OBJECT_LIMIT_BYTES, json_bytes},
@@ -82,7 +83,7 @@ impl Reader<'_> {
         }
     }
 
-    fn read_match(&self, listed: &Value) -> Result<(Rank, Match), String> {
+    fn read_match(&self, listed: &Value) -> Result<(Rank, Match), RuleError> {
         if self.is_grpc() { matches::grpc(listed) } else { matches::http(listed) }
     }
 
@@ -95,7 +96,7 @@ impl Reader<'_> {
         if self.is_grpc() { 503 } else { 500 }
     }
 
-    fn rules(&mut self, rule: &Value, position: usize) -> Result<Vec<(Rank, Rule)>, String> {
+    fn rules(&mut self, rule: &Value, position: usize) -> Result<Vec<(Rank, Rule)>, RuleError> {
         let ObjectKey { namespace, name } = self.object.key();
         let affinity = sessions::affinity(&rule["sessionPersistence"], format!("session-{namespace}.{name}-{position}"))?;
         let handling = Arc::new(Handling { retry: sessions::retry(&rule["retry"])?, ..Handling::default() });
@@ -121,7 +122,7 @@ impl Reader<'_> {
         let copies = all.len() * self.object.spec()["hostnames"].items().len().max(1);
         let bytes = json_bytes(&common).saturating_mul(copies).saturating_add(self.route.bytes);
         if bytes > OBJECT_LIMIT_BYTES {
-            return Err(format!("repeated for each match and host name, the rules have more than {OBJECT_LIMIT_BYTES} bytes"));
+            return Err(RuleError::TooLarge { limit_bytes: OBJECT_LIMIT_BYTES });
         }
         self.route.bytes = bytes;
         Ok(all.into_iter().map(|(rank, matches)| (rank, Rule { matches, ..common.clone() })).collect())
@@ -139,7 +140,7 @@ impl Reader<'_> {
         Timeouts { request: milliseconds("request"), attempt: milliseconds("backendRequest"), send, ..default }
     }
 
-    fn filters(&mut self, listed: &Value) -> Result<Vec<Filter>, String> {
+    fn filters(&mut self, listed: &Value) -> Result<Vec<Filter>, RuleError> {
         let mut read = Vec::new();
         for filter in listed.items() {
             match filters::read(filter) {
@@ -203,11 +204,11 @@ impl Reader<'_> {
         }
         self.grants.check(self.object, reference)?;
         if traffic != Traffic::Requests && is_front(self.inputs, &reference.key) {
-            let why = format!("the Service {} points to the gateway itself, which could cause an endless loop", reference.key);
+            let why = ReferenceError::LoopForbidden(reference.key.clone()).to_string();
             return Err(fault("RefNotPermitted", why));
         }
         let port = PortReference::Number(port);
-        let upstream = upstream(self.inputs, &reference.key, port).map_err(|why| fault("BackendNotFound", why))?;
+        let upstream = upstream(self.inputs, &reference.key, port).map_err(|why| fault("BackendNotFound", why.to_string()))?;
         let protocol = service_port(self.inputs, &reference.key, port).ok().and_then(|port| port.app_protocol.as_deref());
         if let Some(protocol) = protocol.filter(|protocol| TLS_PROTOCOLS.contains(protocol))
             && traffic != Traffic::Connections

@@ -7,6 +7,7 @@ use http::HeaderValue;
 use super::{auth_request, hosts::Hosts, scope::Scope};
 use crate::{
     annotations::{Annotations, items},
+    error::ReferenceError,
     table::{BasicAuth, Cors, Filter, RateLimit},
 };
 
@@ -105,7 +106,7 @@ pub fn cors(annotations: &mut Annotations<'_>) -> Option<Cors> {
     let (origins, invalid): (Vec<&str>, Vec<&str>) =
         items(annotations.text("cors-allow-origin").unwrap_or("*")).partition(|origin| is_origin(origin));
     if let Some(invalid) = invalid.first() {
-        annotations.invalid("cors-allow-origin", &format!("{invalid:?} is not an origin such as https://example.com"));
+        annotations.invalid("cors-allow-origin", format!("{invalid:?} is not an origin such as https://example.com"));
     }
     Some(Cors {
         // With `*`, ingress-nginx answers in a way that browsers refuse for requests with credentials.
@@ -130,27 +131,34 @@ fn basic_auth(annotations: &mut Annotations<'_>, scope: Scope<'_>) -> Option<Bas
     let realm =
         annotations.read("auth-realm", "one line without quotes", |text| Some(text.trim_matches('"')).filter(is_quotable));
     let is_map = annotations.one_of("auth-secret-type", &["auth-file", "auth-map"]) == Some("auth-map");
-    let secret = annotations.text("auth-secret").ok_or_else(|| "it must name a Secret".to_owned());
-    let users = secret.and_then(|secret| users(secret, is_map, scope)).map_err(|why| annotations.invalid("auth-secret", &why));
-    Some(BasicAuth { realm: realm.unwrap_or_default().to_owned(), users: users.ok()? })
+    let Some(secret) = annotations.text("auth-secret") else {
+        annotations.invalid("auth-secret", "it must name a Secret");
+        return None;
+    };
+    match users(secret, is_map, scope) {
+        Ok(users) => Some(BasicAuth { realm: realm.unwrap_or_default().to_owned(), users }),
+        Err(why) => {
+            annotations.invalid("auth-secret", why);
+            None
+        }
+    }
 }
 
-fn users(secret: &str, is_map: bool, scope: Scope<'_>) -> Result<BTreeMap<String, String>, String> {
+fn users(secret: &str, is_map: bool, scope: Scope<'_>) -> Result<BTreeMap<String, String>, ReferenceError> {
     let key = scope.key(secret)?;
     let texts = scope.inputs.secrets.existing(&key)?.texts();
     let mut users = BTreeMap::new();
     if is_map {
         users.extend(texts.iter().map(|(user, hash)| (user.clone(), hash.trim().to_owned())));
     } else {
-        let file = texts.get("auth").ok_or_else(|| format!("the Secret {key} has no key \"auth\""))?;
+        let file = texts.get("auth").ok_or_else(|| ReferenceError::NoPasswordFile(key.clone()))?;
         for line in file.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
             let mut fields = line.split(':').map(str::to_owned);
             users.entry(fields.next().unwrap_or_default()).or_insert(fields.next().unwrap_or_default());
         }
     }
-    // The message names no user: events are no place for parts of a Secret.
     if users.values().any(|hash| !HASH_PREFIXES.iter().any(|prefix| hash.starts_with(prefix))) {
-        return Err(format!("the Secret {key} has a password that is not hashed with `htpasswd -B`, `-m`, `-2`, `-5` or `-s`"));
+        return Err(ReferenceError::UnsupportedPasswordHash(key));
     }
     Ok(users)
 }

@@ -5,6 +5,7 @@ use trireme_primitives::duration::split_while;
 use super::{hosts::Hosts, scope::Scope, settings::header_templates, snippets::Snippet};
 use crate::{
     annotations::{Annotations, items},
+    error::ValueError,
     table::{AuthCache, AuthRequest, changeable_header},
 };
 
@@ -26,7 +27,7 @@ pub fn read(annotations: &mut Annotations<'_>, scope: Scope<'_>, hosts: &Hosts<'
         annotations.forget_defaults(|name| name.starts_with("auth-"));
     }
     let url = annotations.text("auth-url")?;
-    let to = scope.destination(url, Some(hosts)).map_err(|why| annotations.invalid("auth-url", &why));
+    let to = scope.destination(url, Some(hosts)).map_err(|why| annotations.invalid("auth-url", why));
     let method = annotations.one_of("auth-method", &METHODS);
     let mut headers: Vec<(String, String)> = HEADERS.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
     if method.is_some() {
@@ -37,7 +38,8 @@ pub fn read(annotations: &mut Annotations<'_>, scope: Scope<'_>, hosts: &Hosts<'
     let listed = annotations.try_read("auth-proxy-set-headers", |name| header_templates(&scope.key(name)?, scope.inputs));
     headers.extend(listed.unwrap_or_default());
     headers.extend(annotations.try_read("auth-snippet", headers_of_snippet).unwrap_or_default());
-    let response_headers = annotations.try_read("auth-response-headers", |text| items(text).map(changeable_header).collect());
+    let response_headers =
+        annotations.try_read("auth-response-headers", |text| items(text).map(changeable_header).collect::<Result<_, _>>());
     Some(AuthRequest {
         method: method.unwrap_or("GET").to_owned(),
         headers,
@@ -63,10 +65,10 @@ fn sign_in(annotations: &mut Annotations<'_>) -> Option<String> {
 }
 
 /// The manuals of Authelia and authentik set a header in this way.
-fn headers_of_snippet(snippet: &str) -> Result<Vec<(String, String)>, String> {
+fn headers_of_snippet(snippet: &str) -> Result<Vec<(String, String)>, ValueError> {
     match Snippet::parse(snippet)? {
         Snippet { request, response, added } if response.is_empty() && added.is_empty() => Ok(request),
-        _ => Err("the gateway can follow only proxy_set_header here".to_owned()),
+        _ => Err(ValueError::ResponseHeaderInAuthSnippet),
     }
 }
 

@@ -37,6 +37,7 @@ use self::{
     settings::Settings,
 };
 use crate::{
+    error::FrontError,
     front::{Address, Front, Ports, service_name},
     inputs::{Inputs, age},
     names::{CONTROLLER, METALLB_PREFIXES, REQUESTED_ADDRESSES},
@@ -117,7 +118,7 @@ fn read_settings<'a>(plan: &mut Plan, class: &IngressClass, inputs: &'a Inputs) 
     settings
 }
 
-fn front_of(class: &IngressClass, service: ObjectKey, inputs: &Inputs) -> Result<Front, String> {
+fn front_of(class: &IngressClass, service: ObjectKey, inputs: &Inputs) -> Result<Front, FrontError> {
     settings::config_map(class)?;
     let mut front = Front::new(service, Subject::of::<IngressClass>(&class.metadata), &class.metadata, inputs)?;
     front.annotations = class.metadata.annotations.clone().unwrap_or_default();
@@ -129,7 +130,7 @@ fn serve(
     plan: &mut Plan,
     ports: &mut Ports,
     inputs: &Inputs,
-    front: Result<Front, String>,
+    front: Result<Front, FrontError>,
     mut served: Served<'_>,
     settings: &BTreeMap<&str, Settings<'_>>,
 ) {
@@ -169,12 +170,12 @@ fn add_front(
     mut front: Front,
     served: &Served<'_>,
     all_settings: &BTreeMap<&str, Settings<'_>>,
-) -> Result<Vec<Address>, String> {
+) -> Result<Vec<Address>, FrontError> {
     let settings = settings_of_front(plan, &served.classes, all_settings);
     let routes = front.service.to_string();
     let addresses = front.addresses(inputs);
     let default_routes = add_default_backend(plan, &front, settings);
-    let mut listener = |public: u16, protocol: Protocol| -> Result<Listener, String> {
+    let mut listener = |public: u16, protocol: Protocol| -> Result<Listener, FrontError> {
         let port = Port {
             proxies: settings.proxies.clone(),
             default_routes: default_routes.clone(),

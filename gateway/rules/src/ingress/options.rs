@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     annotations::{Annotations, Problem, items},
+    error::ValueError,
     shards::json_bytes,
     table::{Cors, ErrorPages, Filter},
 };
@@ -115,12 +116,12 @@ impl HostOptions {
     }
 }
 
-fn aliases(text: &str) -> Result<Vec<String>, String> {
+fn aliases(text: &str) -> Result<Vec<String>, ValueError> {
     let aliases: Vec<String> = items(text).flat_map(str::split_whitespace).map(str::to_lowercase).collect();
     let is_host = |name: &str| is_dns1123_subdomain(name).is_empty() || is_wildcard_dns1123_subdomain(name).is_empty();
     match aliases.iter().find(|alias| !is_host(alias)) {
-        Some(alias) => Err(format!("{alias:?} is not a host name such as www.example.com or *.example.com")),
-        None if aliases.len() > MAX_ALIASES => Err(format!("it has more than {MAX_ALIASES} names")),
+        Some(alias) => Err(ValueError::InvalidAlias(alias.clone())),
+        None if aliases.len() > MAX_ALIASES => Err(ValueError::TooManyAliases { limit: MAX_ALIASES }),
         None => Ok(aliases),
     }
 }

@@ -16,6 +16,7 @@ use super::{
     tls::ClientTls,
 };
 use crate::{
+    error::ReferenceError,
     inputs::Inputs,
     plan::Plan,
     shards::OBJECT_LIMIT_BYTES,
@@ -156,7 +157,7 @@ impl<'a> Reader<'a> {
 
     /// `forwarding` chooses the protocol. For a canary, it is that of its main Ingress.
     pub fn backend(&self, plan: &mut Plan, entry: &Entry<'_>, forwarding: &Forwarding) -> Backend {
-        let service = entry.service().ok_or_else(|| "the gateway routes only to Services".to_owned());
+        let service = entry.service().ok_or(ReferenceError::NotAService);
         let target = match service.and_then(|(name, port)| self.scope.backend(name, port)) {
             Ok(found) => BackendTarget::Upstream(forwarding.speak_to(found)),
             // An Ingress that only redirects often names a Service that does not exist.

@@ -5,6 +5,7 @@ use http::uri::PathAndQuery;
 use super::entries::Entry;
 use crate::{
     annotations::{Annotations, template},
+    error::ValueError,
     table::{Filter, PathChange},
 };
 
@@ -37,9 +38,9 @@ impl<'a> Redirects<'a> {
         let temporal = redirect(annotations, "temporal-redirect", 302, origin);
         let permanent = redirect(annotations, "permanent-redirect", 301, origin);
         let app_root = annotations.try_read("app-root", |path| match path {
-            "/" => Err("it would redirect / to itself".to_owned()),
+            "/" => Err(ValueError::RootRedirectsToItself),
             _ if path.starts_with('/') => template(&format!("{OWN_ORIGIN}{path}")),
-            _ => Err("it must start with /".to_owned()),
+            _ => Err(ValueError::RelativePath),
         });
         Redirects {
             written_target,
@@ -76,7 +77,7 @@ impl<'a> Redirects<'a> {
 }
 
 /// A target that is a URL redirects.
-fn rewrite_filter(target: &str) -> Result<Filter, String> {
+fn rewrite_filter(target: &str) -> Result<Filter, ValueError> {
     let target = template(target)?;
     if ["http://", "https://", "$scheme"].iter().any(|start| target.starts_with(start)) {
         return Ok(Filter::RedirectTo {
@@ -86,7 +87,7 @@ fn rewrite_filter(target: &str) -> Result<Filter, String> {
         });
     }
     if !target.starts_with(['/', '$']) || PathAndQuery::try_from(format!("/{target}")).is_err() {
-        return Err(format!("{target:?} is neither a path nor a URL"));
+        return Err(ValueError::InvalidRewriteTarget(target));
     }
     Ok(Filter::Rewrite { hostname: None, path: Some(PathChange::Template(target)) })
 }

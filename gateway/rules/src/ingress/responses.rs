@@ -6,6 +6,7 @@ use super::{entries::Entry, scope::Scope, snippets::Snippet};
 use crate::{
     annotations::Annotations,
     backends::PortReference,
+    error::{AnnotationError, ValueError},
     table::{ErrorPages, Filter, HeaderChanges, ResponseRewrites, changeable_header},
 };
 
@@ -30,29 +31,31 @@ pub fn filters(annotations: &mut Annotations<'_>, scope: Scope<'_>) -> Vec<Filte
     filters
 }
 
-fn check_allowed(name: &str, scope: Scope<'_>) -> Result<(), String> {
+fn check_allowed(name: &str, scope: Scope<'_>) -> Result<(), ValueError> {
     let allowed = scope.settings.allowed_response_headers.as_ref();
     if allowed.is_some_and(|allowed| !allowed.iter().any(|allowed| allowed.eq_ignore_ascii_case(name))) {
-        return Err(format!("the header {name} is not in the global-allowed-response-headers of the class"));
+        return Err(ValueError::HeaderNotAllowed(name.to_owned()));
     }
     Ok(())
 }
 
-fn snippet(text: &str, scope: Scope<'_>) -> Result<Snippet, String> {
+fn snippet(text: &str, scope: Scope<'_>) -> Result<Snippet, ValueError> {
     if scope.settings.forbids_snippets {
-        return Err("the class sets allow-snippet-annotations to false".to_owned());
+        return Err(ValueError::SnippetsNotAllowed);
     }
     let snippet = Snippet::parse(text)?;
-    snippet.response.iter().chain(&snippet.added).try_for_each(|(name, _)| check_allowed(name, scope))?;
+    for (name, _) in snippet.response.iter().chain(&snippet.added) {
+        check_allowed(name, scope)?;
+    }
     Ok(snippet)
 }
 
-fn custom_headers(config_map: &str, scope: Scope<'_>) -> Result<Vec<(String, String)>, String> {
+fn custom_headers(config_map: &str, scope: Scope<'_>) -> Result<Vec<(String, String)>, AnnotationError> {
     let mut headers = Vec::new();
     for (name, value) in scope.inputs.config_maps.entries(&scope.key(config_map)?)? {
         check_allowed(name, scope)?;
         let value = value.trim();
-        HeaderValue::try_from(value).map_err(|_| format!("the value of the header {name} has a control character"))?;
+        HeaderValue::try_from(value).map_err(|_| ValueError::ControlCharacterInHeader(name.clone()))?;
         headers.push((changeable_header(name)?, value.to_owned()));
     }
     Ok(headers)

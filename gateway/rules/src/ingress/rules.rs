@@ -14,6 +14,7 @@ use super::{
     servers::Servers,
 };
 use crate::{
+    error::RegexError,
     patterns::{PathRegex, enclosing_regex, has_top_level_alternative, looks_like_regex},
     plan::Plan,
     table::{Filter, Match, PathMatch, Rule, UNAVAILABLE},
@@ -210,7 +211,7 @@ impl<'a> Builder<'a> {
         Some(wider)
     }
 
-    fn reject_regex(&mut self, plan: &mut Plan, reader: &Reader<'_>, entry: &Entry<'a>, tier: Tier, why: &str) {
+    fn reject_regex(&mut self, plan: &mut Plan, reader: &Reader<'_>, entry: &Entry<'a>, tier: Tier, why: &RegexError) {
         let mut message = format!("{} is not a regular expression that the gateway supports: {why}", entry.describe());
         if reader.options.is_protected() {
             message += &format!(". Requests that start with its literal prefix return {UNAVAILABLE}");
@@ -310,6 +311,6 @@ fn path_rank(entry: &Entry<'_>, tier: Tier) -> Rank {
     Rank::Path(Reverse(entry.text().len()), tier)
 }
 
-fn regex_error(path: &PathMatch) -> Option<String> {
+fn regex_error(path: &PathMatch) -> Option<RegexError> {
     if let PathMatch::Regex(pattern) = path { PathRegex::new(pattern).err() } else { None }
 }

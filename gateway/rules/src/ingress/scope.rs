@@ -12,6 +12,7 @@ use super::{
 use crate::{
     annotations::template,
     backends::{PortReference, external_name, is_front, service_port, upstream},
+    error::{AnnotationError, ReferenceError, ValueError},
     inputs::Inputs,
     table::{BackendTls, Destination, External, ServicePort, Upstream},
 };
@@ -26,25 +27,22 @@ pub struct Scope<'a> {
     pub settings: &'a Settings<'a>,
 }
 
-/// Each error is a sentence for an event.
 impl Scope<'_> {
     /// The Secret or the ConfigMap that an annotation names.
-    pub fn key(&self, text: &str) -> Result<ObjectKey, String> {
+    pub fn key(&self, text: &str) -> Result<ObjectKey, ReferenceError> {
         let key = object_key(text, self.namespace);
         if key.namespace != self.namespace && !self.settings.allows_other_namespaces {
-            return Err(format!("{key} is in another namespace, and the class does not set allow-cross-namespace-resources"));
+            return Err(ReferenceError::CrossNamespaceForbidden(key));
         }
         Ok(key)
     }
 
     /// A Service in the namespace of the Ingress.
-    pub fn backend(&self, name: &str, port: PortReference<'_>) -> Result<Upstream, String> {
+    pub fn backend(&self, name: &str, port: PortReference<'_>) -> Result<Upstream, ReferenceError> {
         let key = ObjectKey::new(self.namespace, name);
         let Some(host) = external_name(self.inputs, &key) else { return upstream(self.inputs, &key, port) };
         if !self.settings.allows_external_names {
-            return Err(format!(
-                "the Service {key} has the type ExternalName, and the class does not set allow-external-name-services"
-            ));
+            return Err(ReferenceError::ExternalNameForbiddenByClass(key));
         }
         let number = match port {
             PortReference::Number(number) => number,
@@ -58,39 +56,37 @@ impl Scope<'_> {
     }
 
     /// Reads a URL with variables. If the namespace holds its host in `own_hosts`, the gateway routes the request itself.
-    pub fn destination(&self, url: &str, own_hosts: Option<&Hosts<'_>>) -> Result<Destination, String> {
+    pub fn destination(&self, url: &str, own_hosts: Option<&Hosts<'_>>) -> Result<Destination, AnnotationError> {
         let (has_tls, rest) = match url.split_once("://") {
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => (Some(false), rest),
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("https") => (Some(true), rest),
             Some(("$scheme" | "${scheme}" | "$pass_access_scheme", rest)) => (None, rest),
-            _ => return Err("it must start with http:// or https://".to_owned()),
+            _ => return Err(ValueError::UnsupportedScheme.into()),
         };
         let end = rest.char_indices().find(|(position, next)| matches!(next, '/' | '?') || (*next == '$' && *position > 0));
         let (authority, target) = rest.split_at(end.map_or(rest.len(), |(position, _)| position));
         let target = template(target)?;
         if target.contains(' ') || (target.starts_with('$') && !target.contains("uri")) {
-            return Err("only a path and a query without spaces may follow the host".to_owned());
+            return Err(ValueError::InvalidUrlPath.into());
         }
         if let Some(variable) = authority.strip_prefix('$') {
             if own_hosts.is_none() || !OWN_HOST.contains(&variable.trim_matches(['{', '}'])) {
-                return Err(format!("its host cannot be {authority}"));
+                return Err(ValueError::VariableHost(authority.to_owned()).into());
             }
             return Ok(Destination { upstream: None, has_tls, host: None, target });
         }
-        let parsed = Authority::try_from(authority).ok().filter(|_| !authority.contains('@'));
-        let parsed = parsed.filter(|_| Uri::try_from(format!("http://{authority}/")).is_ok_and(|url| url.host() != Some("")));
-        let parsed = parsed.ok_or_else(|| format!("{authority:?} is not a host with an optional port"))?;
+        let parsed = parse_authority(authority).ok_or_else(|| ValueError::InvalidHost(authority.to_owned()))?;
         let host = parsed.host().trim_end_matches('.').to_lowercase();
         let usual_port = if has_tls == Some(true) { 443 } else { 80 };
         let port = match authority.strip_prefix(parsed.host()) {
             Some("") => usual_port,
-            _ => parsed.port_u16().ok_or_else(|| format!("{authority:?} has an invalid port"))?,
+            _ => parsed.port_u16().ok_or_else(|| ValueError::InvalidPort(authority.to_owned()))?,
         };
         if port == usual_port && own_hosts.is_some_and(|hosts| hosts.is_named_by(&host, self.namespace)) {
             return Ok(Destination { upstream: None, has_tls, host: Some(host), target });
         }
         let mut server = self.server(&host, port)?;
-        if has_tls.ok_or("only a URL for a host of this Ingress may start with a variable")? {
+        if has_tls.ok_or(ValueError::VariableScheme)? {
             // As in ingress-nginx, the certificate is not checked.
             let server_name = (!is_address(&host)).then(|| host.clone());
             server.tls = Some(Box::new(BackendTls { server_name, ..BackendTls::default() }));
@@ -99,13 +95,13 @@ impl Scope<'_> {
     }
 
     /// The proxy checks the addresses when it connects, because those of a name can change.
-    fn server(&self, host: &str, port: u16) -> Result<Upstream, String> {
+    fn server(&self, host: &str, port: u16) -> Result<Upstream, ReferenceError> {
         let Some(key) = self.service_named(host) else { return Ok(self.external(host, port)) };
         if let Some(name) = external_name(self.inputs, &key) {
             return Ok(self.external(name, port));
         }
         if is_front(self.inputs, &key) {
-            return Err(format!("the Service {key} points to the gateway itself, which could cause an endless loop"));
+            return Err(ReferenceError::LoopForbidden(key));
         }
         Ok(Upstream { is_guarded: true, ..upstream(self.inputs, &key, PortReference::Number(port.into()))? })
     }
@@ -123,6 +119,13 @@ impl Scope<'_> {
         let external = External { host, port, allowed_ranges: self.settings.allowed_ranges.clone() };
         Upstream { external: Some(Box::new(external)), is_guarded: true, ..Upstream::default() }
     }
+}
+
+/// A host with an optional port, and without a user.
+fn parse_authority(text: &str) -> Option<Authority> {
+    let parsed = Authority::try_from(text).ok()?;
+    let has_host = Uri::try_from(format!("http://{text}/")).is_ok_and(|url| url.host() != Some(""));
+    if has_host && !text.contains('@') { Some(parsed) } else { None }
 }
 
 fn is_address(host: &str) -> bool {

@@ -9,6 +9,7 @@ use super::tls_policy;
 use crate::{
     annotations::{Annotations, Problem, items, template},
     backends::{PortReference, upstream},
+    error::{AnnotationError, FrontError, ValueError},
     inputs::{Inputs, Named},
     patterns::regex,
     proxies,
@@ -60,12 +61,12 @@ pub struct Settings<'a> {
 }
 
 /// The ConfigMap of a class. The error is for parameters of another kind.
-pub fn config_map(class: &IngressClass) -> Result<Option<ObjectKey>, String> {
+pub fn config_map(class: &IngressClass) -> Result<Option<ObjectKey>, FrontError> {
     let Some(parameters) = class.spec.as_ref().and_then(|spec| spec.parameters.as_ref()) else { return Ok(None) };
     let is_config_map = parameters.kind == "ConfigMap" && parameters.api_group.as_deref().is_none_or(str::is_empty);
     match &parameters.namespace {
         Some(namespace) if is_config_map => Ok(Some(ObjectKey::new(namespace, &parameters.name))),
-        _ => Err("the parameters of its class must be a ConfigMap, with scope: Namespace".to_owned()),
+        _ => Err(FrontError::ParametersNotAConfigMap),
     }
 }
 
@@ -74,7 +75,7 @@ impl<'a> Settings<'a> {
         static NONE: BTreeMap<String, String> = BTreeMap::new();
         let key = config_map(class).ok().flatten();
         let entries = key.as_ref().map_or(Ok(&NONE), |key| inputs.config_maps.entries(key));
-        let mut keys = Annotations::of_settings(entries.clone().unwrap_or(&NONE));
+        let mut keys = Annotations::of_settings(entries.as_deref().unwrap_or(&NONE));
         let mut settings = Settings::read(&mut keys, key.as_ref().map_or("", |key| &key.namespace), inputs);
         let mut problems = keys.finish();
         // The ConfigMap may have the only protection of the routes.
@@ -158,7 +159,7 @@ fn header_changes(keys: &mut Annotations<'_>, namespace: &str, inputs: &Inputs) 
         filters.push(Filter::SetRequestHeaders(vec![("x-original-uri".to_owned(), "$request_uri".to_owned())]));
     }
     filters.extend(keys.try_read("proxy-set-headers", listed_in).map(Filter::SetRequestHeaders));
-    let hidden = keys.try_read("hide-headers", |text| items(text).map(changeable_header).collect());
+    let hidden = keys.try_read("hide-headers", |text| items(text).map(changeable_header).collect::<Result<_, _>>());
     filters.extend(hidden.map(|remove| Filter::ResponseHeaders(HeaderChanges { remove, ..HeaderChanges::default() })));
     filters.extend(keys.try_read("add-headers", listed_in).map(Filter::SetResponseHeaders));
     filters.extend(compression(keys).map(Filter::Compress));
@@ -166,11 +167,18 @@ fn header_changes(keys: &mut Annotations<'_>, namespace: &str, inputs: &Inputs) 
 }
 
 /// The headers in a ConfigMap. Their values may have variables.
-pub fn header_templates(key: &ObjectKey, inputs: &Inputs) -> Result<Vec<(String, String)>, String> {
-    let header = |(name, value): (&String, &String)| {
-        Ok((changeable_header(name)?, template(value.trim()).map_err(|why| format!("{name} in the ConfigMap {key}: {why}"))?))
-    };
-    inputs.config_maps.entries(key)?.iter().map(header).collect()
+pub fn header_templates(key: &ObjectKey, inputs: &Inputs) -> Result<Vec<(String, String)>, AnnotationError> {
+    let mut headers = Vec::new();
+    for (name, value) in inputs.config_maps.entries(key)? {
+        let header = changeable_header(name)?;
+        let value = template(value.trim()).map_err(|cause| ValueError::HeaderInConfigMap {
+            header: name.clone(),
+            config_map: key.clone(),
+            cause: Box::new(cause),
+        })?;
+        headers.push((header, value));
+    }
+    Ok(headers)
 }
 
 fn compression(settings: &mut Annotations<'_>) -> Option<Compression> {

@@ -2,6 +2,7 @@
 
 use crate::{
     annotations::template,
+    error::ValueError,
     table::{Filter, HeaderChanges, changeable_header},
 };
 
@@ -17,10 +18,9 @@ pub struct Snippet {
 }
 
 impl Snippet {
-    pub fn parse(text: &str) -> Result<Snippet, String> {
-        let header = |name: &str, value: &str| Ok::<_, String>((changeable_header(name.trim())?, template(value.trim())?));
+    pub fn parse(text: &str) -> Result<Snippet, ValueError> {
         let mut snippet = Snippet::default();
-        for directive in directives(text).ok_or("the gateway can follow only directives that change headers")? {
+        for directive in directives(text).ok_or(ValueError::MalformedSnippet)? {
             let words: Vec<&str> = directive.iter().map(String::as_str).collect();
             match words[..] {
                 // WebSocket needs neither.
@@ -38,12 +38,7 @@ impl Snippet {
                 ["add_header", name, value] | ["add_header", name, value, "always"] if !value.contains('$') => {
                     snippet.added.push(header(name, value)?);
                 }
-                _ => {
-                    return Err(format!(
-                        "the gateway cannot follow `{:.60}`, only directives that change headers",
-                        words.join(" ")
-                    ));
-                }
+                _ => return Err(ValueError::UnsupportedDirective(words.join(" "))),
             }
         }
         Ok(snippet)
@@ -56,6 +51,10 @@ impl Snippet {
             (!self.added.is_empty()).then(|| Filter::ResponseHeaders(HeaderChanges { add: self.added, ..Default::default() }));
         request.into_iter().chain(response).chain(added)
     }
+}
+
+fn header(name: &str, value: &str) -> Result<(String, String), ValueError> {
+    Ok((changeable_header(name.trim())?, template(value.trim())?))
 }
 
 /// The words of each directive. `None` if there is a block, or the last directive has no end.

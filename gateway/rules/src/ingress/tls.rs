@@ -3,6 +3,7 @@
 use super::{scope::Scope, tls_policy::policy};
 use crate::{
     annotations::Annotations,
+    error::ReferenceError,
     inputs::has_ca,
     patterns::regex,
     table::{BackendTls, ClientCheck, ClientValidation, Demand, Trust},
@@ -28,7 +29,7 @@ pub fn clients(annotations: &mut Annotations<'_>, scope: Scope<'_>) -> Option<Cl
         Some("optional_no_ca") => Demand::Nothing,
         _ => Demand::Valid,
     };
-    let (ca_bundle, revocations) = ca_bundle(secret, scope).map_err(|why| annotations.invalid("auth-tls-secret", &why)).ok()?;
+    let (ca_bundle, revocations) = ca_bundle(secret, scope).map_err(|why| annotations.invalid("auth-tls-secret", why)).ok()?;
     let validation = ClientValidation {
         ca_bundle: ca_bundle.into(),
         revocations: revocations.map(Into::into),
@@ -40,14 +41,14 @@ pub fn clients(annotations: &mut Annotations<'_>, scope: Scope<'_>) -> Option<Cl
 }
 
 /// The keys `ca.crt` and `ca.crl` of a Secret.
-fn ca_bundle<'a>(secret: &str, scope: Scope<'a>) -> Result<(&'a str, Option<&'a str>), String> {
+fn ca_bundle<'a>(secret: &str, scope: Scope<'a>) -> Result<(&'a str, Option<&'a str>), ReferenceError> {
     let key = scope.key(secret)?;
     let texts = scope.inputs.secrets.existing(&key)?.texts();
     let ca_bundle = texts.get("ca.crt").filter(|text| has_ca(text));
-    let ca_bundle = ca_bundle.ok_or_else(|| format!("the Secret {key} has no certificate in its key ca.crt"))?;
+    let ca_bundle = ca_bundle.ok_or_else(|| ReferenceError::NoCaCertificate(key.clone()))?;
     let revocations = texts.get("ca.crl").map(String::as_str);
     if revocations.is_some_and(|text| crate::keys::revoked(text).is_none()) {
-        return Err(format!("the Secret {key} has no revocation list in PEM in its key ca.crl"));
+        return Err(ReferenceError::UnreadableRevocationList(key));
     }
     Ok((ca_bundle, revocations))
 }
@@ -72,12 +73,12 @@ pub fn backend(annotations: &mut Annotations<'_>, scope: Scope<'_>) -> BackendTl
         return tls;
     };
     if let Err(why) = add_secret(&mut tls, secret, verifies, scope) {
-        annotations.invalid("proxy-ssl-secret", &why);
+        annotations.invalid("proxy-ssl-secret", why);
     }
     tls
 }
 
-fn add_secret(tls: &mut BackendTls, secret: &str, verifies: bool, scope: Scope<'_>) -> Result<(), String> {
+fn add_secret(tls: &mut BackendTls, secret: &str, verifies: bool, scope: Scope<'_>) -> Result<(), ReferenceError> {
     let key = scope.key(secret)?;
     if scope.inputs.secrets.existing(&key)?.texts().get("tls.key").is_some_and(|text| !text.is_empty()) {
         tls.client_certificate = Some(scope.inputs.secrets.certificate(&key)?.certificate);

@@ -6,6 +6,7 @@ use http::HeaderName;
 use serde::{Deserialize, Serialize};
 
 use super::{ClientCheck, Destination, TextMatch, Upstream, is_default};
+use crate::error::ValueError;
 
 /// They say where a message ends, or belong to one connection. A route that changed them could smuggle requests.
 const FIXED_HEADERS: [&str; 6] = ["content-length", "transfer-encoding", "connection", "upgrade", "te", "keep-alive"];
@@ -13,11 +14,11 @@ const FIXED_HEADERS: [&str; 6] = ["content-length", "transfer-encoding", "connec
 /// The name in lower case.
 ///
 /// # Errors
-/// A sentence for a status or an event, if no route may change the header.
-pub fn changeable_header(name: &str) -> Result<String, String> {
+/// When no route may change the header.
+pub fn changeable_header(name: &str) -> Result<String, ValueError> {
     match HeaderName::try_from(name) {
         Ok(name) if !FIXED_HEADERS.contains(&name.as_str()) => Ok(name.as_str().to_owned()),
-        _ => Err(format!("a route cannot change the header {name:?}")),
+        _ => Err(ValueError::UnchangeableHeader(name.to_owned())),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Pods that have their place on a node, and are bound to it once their claims are bound. They hold no task and no request
+//! Pods that are assumed on a node, and are bound to it once their PVCs are bound. They hold no task and no request
 //! meanwhile, so a slow provisioner delays no other pod.
 
 use std::{
@@ -13,45 +13,52 @@ use trireme_controlloop::{
 };
 use trireme_placement::volumes::{ClaimExt, SELECTED_NODE};
 
-use crate::{cluster::Cluster, pod::PodInfo, volumes::topology::PlacedVolume};
+use crate::{
+    cluster::Cluster,
+    pod::PodInfo,
+    volumes::{error::VolumeBindingError, topology::PlacedVolume},
+};
 
 /// After this time an event says what the pod waits for.
 const NOTICE_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
-pub struct WaitingPod {
+pub struct PodAwaitingVolumes {
     pub pod: Arc<PodInfo>,
     pub node: Arc<str>,
     pub since: Duration,
 }
 
-impl WaitingPod {
-    /// The name of a claim that the pod still waits for.
+impl PodAwaitingVolumes {
+    /// The name of a PVC that the pod still waits for.
     ///
     /// # Errors
     /// Why the pod must be scheduled again.
-    pub fn unbound_claim<'a>(&self, cluster: &'a Cluster, now: Duration) -> Result<Option<&'a str>, String> {
+    pub fn unbound_pvc<'a>(&self, cluster: &'a Cluster, now: Duration) -> Result<Option<&'a str>, VolumeBindingError> {
         let node = &*self.node;
         let storage = &cluster.storage;
         let found = cluster.node_named(node).and_then(|index| cluster.node(index));
-        let (_, spec) = found.ok_or_else(|| format!("node {node:?} not found"))?;
+        let (_, spec) = found.ok_or_else(|| VolumeBindingError::NodeNotFound(node.to_owned()))?;
         let mut unbound = None;
-        for used in &self.pod.claims.0 {
-            let claim = storage.usable_claim(&self.pod, used)?;
+        for used in &self.pod.pvcs.0 {
+            let claim = storage.usable_pvc(&self.pod, used)?;
             let is_selected = annotation(&claim.metadata, SELECTED_NODE) == Some(node);
             match claim.volume_name().map(|volume| storage.volumes.get(volume)) {
                 Some(Some(volume)) if !PlacedVolume::new(volume).has_affinity_to(node, &spec.labels) => {
-                    return Err(format!("pv {:?} node affinity doesn't match node {node:?}", name(&volume.metadata)));
+                    return Err(VolumeBindingError::NodeAffinityMismatch {
+                        volume: name(&volume.metadata).to_owned(),
+                        node: node.to_owned(),
+                    });
                 }
                 Some(Some(_)) if claim.phase() == "Bound" => {}
                 None if !is_selected && storage.volumes.reserved_for(claim).is_none() => {
-                    return Err(format!("provisioning failed for PVC {:?}", name(&claim.metadata)));
+                    return Err(VolumeBindingError::ProvisioningFailed(name(&claim.metadata).to_owned()));
                 }
                 _ => unbound = Some(name(&claim.metadata)),
             }
         }
         if unbound.is_some() && now >= self.since + self.pod.profile.bind_timeout {
-            Err("context deadline exceeded".to_owned())
+            Err(VolumeBindingError::Timeout)
         } else {
             Ok(unbound)
         }
@@ -63,27 +70,31 @@ impl WaitingPod {
 }
 
 #[derive(Debug, Default)]
-pub struct WaitingPods {
-    by_uid: HashMap<Arc<str>, WaitingPod>,
+pub struct PodsAwaitingVolumes {
+    by_uid: HashMap<Arc<str>, PodAwaitingVolumes>,
     by_claim: BTreeSet<(ObjectKey, Arc<str>)>,
     alarms: BTreeSet<(Duration, Arc<str>)>,
 }
 
-impl WaitingPods {
-    pub fn add(&mut self, waiting: WaitingPod) {
-        self.by_claim.extend(waiting.pod.claim_keys().map(|claim| (claim, Arc::clone(&waiting.pod.uid))));
+impl PodsAwaitingVolumes {
+    pub fn add(&mut self, waiting: PodAwaitingVolumes) {
+        self.by_claim.extend(waiting.pod.pvc_keys().map(|claim| (claim, Arc::clone(&waiting.pod.uid))));
         self.alarms.extend(waiting.alarms());
         self.by_uid.insert(Arc::clone(&waiting.pod.uid), waiting);
     }
 
-    pub fn remove(&mut self, uid: &str) -> Option<WaitingPod> {
+    pub fn remove(&mut self, uid: &str) -> Option<PodAwaitingVolumes> {
         let (uid, waiting) = self.by_uid.remove_entry(uid)?;
-        waiting.pod.claim_keys().for_each(|claim| _ = self.by_claim.remove(&(claim, Arc::clone(&uid))));
-        waiting.alarms().iter().for_each(|alarm| _ = self.alarms.remove(alarm));
+        for claim in waiting.pod.pvc_keys() {
+            self.by_claim.remove(&(claim, Arc::clone(&uid)));
+        }
+        for alarm in waiting.alarms().iter() {
+            self.alarms.remove(alarm);
+        }
         Some(waiting)
     }
 
-    pub fn using(&self, claim: &ObjectKey) -> Vec<WaitingPod> {
+    pub fn using(&self, claim: &ObjectKey) -> Vec<PodAwaitingVolumes> {
         let entries = self.by_claim.range((claim.clone(), Arc::from(""))..).take_while(|(key, _)| key == claim);
         entries.filter_map(|(_, uid)| self.by_uid.get(uid).cloned()).collect()
     }
@@ -93,7 +104,7 @@ impl WaitingPods {
     }
 
     /// A pod that is due for its notice or its timeout.
-    pub fn pop_alarm(&mut self, now: Duration) -> Option<WaitingPod> {
+    pub fn pop_alarm(&mut self, now: Duration) -> Option<PodAwaitingVolumes> {
         self.next_alarm().filter(|at| *at <= now)?;
         self.by_uid.get(&self.alarms.pop_first()?.1).cloned()
     }
