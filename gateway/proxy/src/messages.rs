@@ -28,11 +28,11 @@ pub struct Update {
     pub protected: Option<Protected>,
 }
 
-/// The addresses that no annotation may lead to, besides those of metadata services.
+/// The addresses that no annotation may lead to, besides the metadata services.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Protected {
     pub nodes: BTreeSet<IpAddr>,
-    /// Those of the masters, and those that this machine has without reporting them.
+    /// The masters' addresses, and the addresses that this machine has without reporting them.
     pub others: BTreeSet<IpAddr>,
     pub has_loopback: bool,
 }

@@ -1,7 +1,7 @@
 //! The path of a request, in the form in which it is matched.
 //!
 //! Backends read `/a/../admin`, `//admin` and `/%61dmin` as `/admin`. The gateway must do the same, or such a request would pass
-//! the restrictions of the route for `/admin` through that for `/`.
+//! the restrictions of the route for `/admin` through the route for `/`.
 
 use std::{borrow::Cow, ops::Range};
 
@@ -36,7 +36,7 @@ impl Path<'_> {
     /// The groups of an expression that [`is_match`], each as the client has encoded it.
     pub fn groups(&self, regex: &PathRegex) -> Vec<String> {
         let Some(ranges) = decoded_ranges(regex, &self.key) else { return Vec::new() };
-        let spelling = Spelling::of(&self.sent);
+        let spelling = Spelling::new(&self.sent);
         ranges.into_iter().map(|range| spelling.of_range(range).to_owned()).collect()
     }
 }
@@ -54,10 +54,12 @@ pub fn is_match(regex: &PathRegex, key: &str) -> Result<bool, TooComplex> {
 fn decoded_ranges(regex: &PathRegex, key: &str) -> Option<Vec<Range<usize>>> {
     let in_key = if matches!(regex, PathRegex::Linear(_)) { regex.groups(key.as_bytes()) } else { None };
     let Some(in_key) = in_key else { return regex.groups(&Cow::from(percent_decode_str(key))) };
-    // Each `%` of a key starts an escape.
-    let is_inside_escape = |offset: usize| key.as_bytes()[offset.saturating_sub(2)..offset].contains(&b'%');
-    let decoded_offset = |end: usize| (0..end).filter(|offset| !is_inside_escape(*offset)).count();
-    Some(in_key.into_iter().map(|range| decoded_offset(range.start)..decoded_offset(range.end)).collect())
+    Some(in_key.into_iter().map(|range| decoded_offset(key, range.start)..decoded_offset(key, range.end)).collect())
+}
+
+/// Converts an offset in a key into one in the decoded key. Each `%` of a key starts an escape, whose two digits do not count.
+fn decoded_offset(key: &str, end: usize) -> usize {
+    (0..end).filter(|offset| !key.as_bytes()[offset.saturating_sub(2)..*offset].contains(&b'%')).count()
 }
 
 /// A path with the client's escapes, and with repeated slashes as one unless they are escaped.
@@ -68,7 +70,7 @@ struct Spelling {
 }
 
 impl Spelling {
-    fn of(sent: &str) -> Spelling {
+    fn new(sent: &str) -> Spelling {
         let mut spelling = Spelling { text: String::with_capacity(sent.len()), starts: Vec::with_capacity(sent.len()) };
         let mut rest = sent.as_bytes();
         let mut previous = None;
@@ -146,15 +148,18 @@ pub fn key(path: &str) -> String {
     key
 }
 
+fn strip_slash(text: &str) -> Option<&str> {
+    ["/", "%2F", "%2f"].into_iter().find_map(|slash| text.strip_prefix(slash))
+}
+
 /// What follows the segments of `prefix` in `sent`, which has matched it.
 pub fn after_prefix<'a>(sent: &'a str, prefix: &str) -> &'a str {
-    let slash = |rest: &'a str| ["/", "%2F", "%2f"].into_iter().find_map(|slash| rest.strip_prefix(slash));
     let mut rest = sent;
     for _ in prefix.split('/').filter(|segment| !segment.is_empty()) {
-        while let Some(after) = slash(rest) {
+        while let Some(after) = strip_slash(rest) {
             rest = after;
         }
-        let end = rest.char_indices().map(|(position, _)| position).find(|position| slash(&rest[*position..]).is_some());
+        let end = rest.char_indices().map(|(position, _)| position).find(|position| strip_slash(&rest[*position..]).is_some());
         rest = &rest[end.unwrap_or(rest.len())..];
     }
     rest

@@ -61,7 +61,7 @@ const ESSENTIAL: [&str; 8] = [
 ];
 
 pub struct Annotations<'a> {
-    /// By name. Only those of other controllers keep their prefix.
+    /// By name. Only the annotations of other controllers keep their prefix.
     unread: BTreeMap<&'a str, &'a str>,
     /// What the class sets for the annotations that are missing.
     defaults: BTreeMap<&'a str, &'a str>,
@@ -78,22 +78,23 @@ pub struct Problem {
     pub cause: String,
     /// The routes must not let anybody through.
     pub closes: bool,
-    /// The value is that of the class.
+    /// The value comes from the class.
     pub is_inherited: bool,
 }
 
 impl Problem {
     /// `routes` names those that it closes.
     pub fn message(&self, routes: &str) -> String {
-        match self.closes {
-            true => format!("{}. The routes of {routes} return 503 until that is corrected", self.cause),
-            false => format!("{}. It has no effect", self.cause),
+        if self.closes {
+            format!("{}. The routes of {routes} return 503 until that is corrected", self.cause)
+        } else {
+            format!("{}. It has no effect", self.cause)
         }
     }
 }
 
 impl<'a> Annotations<'a> {
-    pub fn of(metadata: &'a ObjectMeta, defaults: BTreeMap<&'a str, &'a str>) -> Self {
+    pub fn from_metadata(metadata: &'a ObjectMeta, defaults: BTreeMap<&'a str, &'a str>) -> Self {
         let mut unread = BTreeMap::new();
         for (key, value) in metadata.annotations.iter().flatten() {
             if let Some(name) = key.strip_prefix(PREFIX) {
@@ -119,7 +120,7 @@ impl<'a> Annotations<'a> {
         self.defaults.retain(|name, _| !is_forgotten(name));
     }
 
-    /// Whether the value that was read is that of the class.
+    /// Whether the value that was read comes from the class.
     fn is_from_class(&self, name: &str) -> bool {
         self.are_settings || self.inherited.contains(&name)
     }
@@ -161,7 +162,7 @@ impl<'a> Annotations<'a> {
         value
     }
 
-    /// The spellings are those of Go's `strconv.ParseBool`, and nginx's.
+    /// Accepts the spellings of Go's `strconv.ParseBool` and of nginx.
     pub fn flag(&mut self, name: &str) -> Option<bool> {
         self.read(name, "true or false", |text| match text.to_lowercase().as_str() {
             "true" | "t" | "1" | "on" => Some(true),
@@ -206,11 +207,12 @@ impl<'a> Annotations<'a> {
     }
 
     pub fn ranges(&mut self, name: &str) -> Option<Vec<String>> {
-        let range = |text: &str| {
-            let range = text.parse::<IpAddr>().map(IpCidr::single).ok().or_else(|| text.parse().ok());
-            range.map(|range| range.to_string())
-        };
-        self.list(name, "a list of IP addresses or CIDRs", range).filter(|ranges| !ranges.is_empty())
+        self.list(name, "a list of IP addresses or CIDRs", parse_range).filter(|ranges| !ranges.is_empty())
+    }
+
+    /// The name of a header or a cookie.
+    pub fn token(&mut self, name: &str) -> Option<&'a str> {
+        self.read(name, "a name", |text| HeaderName::try_from(text).is_ok().then_some(text))
     }
 
     pub fn header_names(&mut self, name: &str) -> Option<Vec<String>> {
@@ -280,6 +282,15 @@ pub fn items(text: &str) -> impl Iterator<Item = &str> {
 pub fn template(text: &str) -> Result<String, ValueError> {
     HeaderValue::try_from(text).map_err(|_| ValueError::ControlCharacter)?;
     variables::parse(text).map(|_| text.to_owned())
+}
+
+/// An IP address or a CIDR, written as a CIDR.
+fn parse_range(text: &str) -> Option<String> {
+    let range = match text.parse::<IpAddr>() {
+        Ok(address) => IpCidr::single(address),
+        Err(_) => text.parse().ok()?,
+    };
+    Some(range.to_string())
 }
 
 fn is_switched_on(value: &str) -> bool {

@@ -20,6 +20,16 @@ pub enum PortReference<'a> {
     First,
 }
 
+impl PortReference<'_> {
+    fn matches(self, port: &core::ServicePort) -> bool {
+        match self {
+            Self::Number(number) => i64::from(port.port) == number,
+            Self::Name(name) => port.name.as_deref() == Some(name),
+            Self::First => true,
+        }
+    }
+}
+
 /// Whether the Service leads to the gateway itself.
 pub fn is_front(inputs: &Inputs, key: &ObjectKey) -> bool {
     let name = key.to_string();
@@ -38,14 +48,10 @@ pub fn service_port<'a>(
     port: PortReference<'_>,
 ) -> Result<&'a core::ServicePort, ReferenceError> {
     let service = inputs.services.get(key).ok_or_else(|| ReferenceError::NotFound { kind: "Service", key: key.clone() })?;
-    let is_meant = |candidate: &&core::ServicePort| match port {
-        PortReference::Number(number) => i64::from(candidate.port) == number,
-        PortReference::Name(name) => candidate.name.as_deref() == Some(name),
-        PortReference::First => true,
-    };
+
     let ports = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
     let mut tcp_ports = ports.filter(|port| port.protocol.as_deref().is_none_or(|protocol| protocol == "TCP"));
-    tcp_ports.find(is_meant).ok_or_else(|| match port {
+    tcp_ports.find(|candidate| port.matches(candidate)).ok_or_else(|| match port {
         PortReference::Number(number) => ReferenceError::PortNumberNotFound { service: key.clone(), number },
         PortReference::Name(name) => ReferenceError::PortNameNotFound { service: key.clone(), name: name.to_owned() },
         PortReference::First => ReferenceError::NoTcpPort(key.clone()),

@@ -34,10 +34,10 @@ pub fn select(list: &str) -> Vec<u16> {
 
 /// Those that have all words of `A+B`.
 fn suites(words: &str) -> Vec<u16> {
-    let has_all = |name: &str, own: &str| {
-        words.split('+').all(|word| word == name || WORDS_FOR_ALL.contains(&word) || own.split(' ').any(|own| own == word))
-    };
-    SUITES.iter().filter(|(_, name, own)| has_all(name, own)).map(|(number, ..)| *number).collect()
+    let selected = SUITES.iter().filter(|(_, name, own)| {
+        words.split('+').all(|word| word == *name || WORDS_FOR_ALL.contains(&word) || own.split(' ').any(|own| own == word))
+    });
+    selected.map(|(number, ..)| *number).collect()
 }
 
 #[cfg(test)]

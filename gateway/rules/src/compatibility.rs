@@ -31,7 +31,7 @@ fn rules(items: &mut [Item]) -> impl Iterator<Item = &mut Rule> {
     })
 }
 
-/// Older nodes leave out what is only a convenience, as they have done so far. They answer 503 where more is at stake.
+/// Older nodes leave out what is only a convenience. They return 503 where more is at stake.
 fn stand_in(rule: &Rule) -> Option<Rule> {
     let unknown_regex = match &rule.matches.path {
         PathMatch::Regex(pattern) if pattern.contains(['(', '\\', '+', '{']) && regex(pattern).is_err() => Some(pattern),
@@ -40,12 +40,13 @@ fn stand_in(rule: &Rule) -> Option<Rule> {
     if unknown_regex.is_none() && rule.all_filters().all(is_known) {
         return None;
     }
-    let is_essential = |filter: &Filter| filter.restricts_access() || matches!(filter, Filter::Rewrite { .. });
     let mut is_closed = rule.all_filters().any(|filter| !is_known(filter) && is_essential(filter));
     let mut stand_in = rule.clone();
     stand_in.filters.retain(is_known);
     // They skip a rule whose expression they cannot compile, and its requests would go to an open one.
-    if let Some(pattern) = unknown_regex.filter(|_| rule.all_filters().any(Filter::restricts_access)) {
+    if let Some(pattern) = unknown_regex
+        && rule.all_filters().any(Filter::restricts_access)
+    {
         let written = pattern.trim_start_matches("(?i)^");
         let written = written.strip_prefix("(?:").and_then(|group| group.strip_suffix(')')).unwrap_or(written);
         stand_in.matches.path = PathMatch::Regex(enclosing_regex(written));
@@ -62,6 +63,10 @@ fn stand_in(rule: &Rule) -> Option<Rule> {
         }
     }
     Some(stand_in)
+}
+
+fn is_essential(filter: &Filter) -> bool {
+    filter.restricts_access() || matches!(filter, Filter::Rewrite { .. })
 }
 
 fn is_known(filter: &Filter) -> bool {

@@ -6,7 +6,7 @@ use std::{
     net::IpAddr,
 };
 
-use k8s_openapi::{api::core::v1::Service, apimachinery::pkg::apis::meta::v1::ObjectMeta};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use sha2::{Digest, Sha256};
 use trireme_controlloop::{
     ObjectKey,
@@ -51,12 +51,12 @@ impl Front {
     /// When an annotation of the class is invalid or excludes the owner, or another Service has the name.
     pub(crate) fn new(service: ObjectKey, owner: Subject, class: &ObjectMeta, inputs: &Inputs) -> Result<Front, FrontError> {
         // The Service of an earlier owner with the same name is about to be deleted.
-        let is_own =
-            |found: &Service| controller_of(&found.metadata).is_some_and(|it| it.kind == owner.kind && it.name == owner.name);
-        if inputs.services.get(&service).is_some_and(|found| !is_own(found)) {
+        if let Some(found) = inputs.services.get(&service)
+            && !controller_of(&found.metadata).is_some_and(|it| it.kind == owner.kind && it.name == owner.name)
+        {
             return Err(FrontError::ServiceNameTaken(service));
         }
-        let host_ports = match annotation(class, HOST_PORTS).map(str::trim) {
+        let host_ports: Option<BTreeSet<u16>> = match annotation(class, HOST_PORTS).map(str::trim) {
             None if inputs.has_load_balancers => None,
             None => Some(DEFAULT_HOST_PORTS.into()),
             Some("") => None,
@@ -65,8 +65,9 @@ impl Front {
                 Some(ports.map_err(|_| FrontError::InvalidHostPorts(list.to_owned()))?)
             }
         };
-        if let (Some(_), Some(namespace), Some(allowed)) =
-            (&host_ports, &owner.namespace, annotation(class, HOST_PORT_NAMESPACES))
+        if host_ports.is_some()
+            && let Some(namespace) = &owner.namespace
+            && let Some(allowed) = annotation(class, HOST_PORT_NAMESPACES)
             && !allowed.split(',').any(|name| name.trim() == namespace)
         {
             return Err(FrontError::NamespaceNotAllowed);

@@ -61,14 +61,21 @@ pub struct Inputs {
 impl Inputs {
     /// Whether any of the routes and classes can name a ConfigMap.
     pub fn needs_config_maps(&self) -> bool {
-        let names_one = |key: &String| key.ends_with("/custom-headers") || key.ends_with("/auth-proxy-set-headers");
-        let can_name_one = |object: &Arc<dyn Object>| {
-            object.kind() == "BackendTLSPolicy" || ["tls", "parametersRef"].iter().any(|field| !object.spec()[field].is_null())
-        };
         self.ingress_classes.iter().any(|class| class.spec.as_ref().is_some_and(|spec| spec.parameters.is_some()))
-            || self.ingresses.iter().any(|ingress| ingress.metadata.annotations.iter().flat_map(BTreeMap::keys).any(names_one))
-            || self.gateway_objects.iter().any(can_name_one)
+            || self
+                .ingresses
+                .iter()
+                .any(|ingress| ingress.metadata.annotations.iter().flat_map(BTreeMap::keys).any(|key| names_config_map(key)))
+            || self.gateway_objects.iter().any(|object| can_name_config_map(&**object))
     }
+}
+
+fn names_config_map(annotation: &str) -> bool {
+    annotation.ends_with("/custom-headers") || annotation.ends_with("/auth-proxy-set-headers")
+}
+
+fn can_name_config_map(object: &dyn Object) -> bool {
+    object.kind() == "BackendTLSPolicy" || ["tls", "parametersRef"].iter().any(|field| !object.spec()[field].is_null())
 }
 
 /// The objects of a kind. It notes which of them were asked for: only their changes matter.
@@ -106,20 +113,20 @@ fn identity(metadata: ObjectMeta) -> ObjectMeta {
     ObjectMeta { namespace, name, uid, resource_version, ..ObjectMeta::default() }
 }
 
-/// What routes can use of a Secret. The leader keeps this of each one, and those of Helm have megabytes.
+/// What routes can use of a Secret. The leader keeps this of each one, and Helm's Secrets have megabytes.
 #[derive(Clone, Default, Deserialize)]
 #[serde(from = "Secret")]
 pub struct SecretSummary {
     metadata: ObjectMeta,
     texts: BTreeMap<String, String>,
-    certificate: OnceLock<Result<Named, CertificateError>>,
+    certificate: OnceLock<Result<NamedCertificate, CertificateError>>,
 }
 
 summary_of!(SecretSummary, Secret);
 
 /// A certificate, and the host names that it is valid for.
 #[derive(Clone, Debug)]
-pub struct Named {
+pub struct NamedCertificate {
     pub certificate: Certificate,
     pub names: Arc<[String]>,
 }
@@ -153,14 +160,14 @@ impl SecretSummary {
         self.texts.get(key).map(String::as_str).ok_or(CertificateError::MissingEntry(key))
     }
 
-    fn read_certificate(&self) -> Result<Named, CertificateError> {
+    fn read_certificate(&self) -> Result<NamedCertificate, CertificateError> {
         let certificate =
             Certificate { chain: self.required_text("tls.crt")?.into(), key: self.required_text("tls.key")?.into() };
         if certificate.chain.len() + certificate.key.len() > CERTIFICATE_LIMIT_BYTES {
             return Err(CertificateError::TooLarge { limit_bytes: CERTIFICATE_LIMIT_BYTES });
         }
         let names = keys::names(&keys::load(&certificate)?.cert[0]).into();
-        Ok(Named { certificate, names })
+        Ok(NamedCertificate { certificate, names })
     }
 }
 
@@ -169,7 +176,7 @@ impl Lookup<SecretSummary> {
         self.get(key).ok_or_else(|| ReferenceError::NotFound { kind: "Secret", key: key.clone() })
     }
 
-    pub(crate) fn certificate(&self, key: &ObjectKey) -> Result<Named, ReferenceError> {
+    pub(crate) fn certificate(&self, key: &ObjectKey) -> Result<NamedCertificate, ReferenceError> {
         let secret = self.existing(key)?;
         let read = secret.certificate.get_or_init(|| secret.read_certificate());
         read.clone().map_err(|cause| ReferenceError::UnusableCertificate { secret: key.clone(), cause })

@@ -94,11 +94,13 @@ pub struct Reference<'a> {
 impl<'a> Reference<'a> {
     /// `default` is the group and the kind of a reference without them.
     pub fn new(reference: &'a Value, default: (&'a str, &'a str), own_namespace: &str) -> Self {
-        let text = |field: &str| reference[field].as_str();
         Reference {
-            group: text("group").unwrap_or(default.0),
-            kind: text("kind").unwrap_or(default.1),
-            key: ObjectKey::new(text("namespace").unwrap_or(own_namespace), text("name").unwrap_or_default()),
+            group: reference["group"].as_str().unwrap_or(default.0),
+            kind: reference["kind"].as_str().unwrap_or(default.1),
+            key: ObjectKey::new(
+                reference["namespace"].as_str().unwrap_or(own_namespace),
+                reference["name"].as_str().unwrap_or_default(),
+            ),
         }
     }
 

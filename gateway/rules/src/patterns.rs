@@ -6,7 +6,7 @@ use regex::bytes::{Regex, RegexBuilder};
 
 use crate::error::RegexError;
 
-/// The limits of one regular expression. Those of real routes need a tenth.
+/// The limits of one regular expression. Real routes need a tenth.
 const REGEX_LIMIT_BYTES: usize = 256 * 1024;
 const REGEX_CACHE_BYTES: usize = 64 * 1024;
 /// Together they bound the time that an expression with look-around needs. The length is nginx's limit for a request line.
@@ -20,7 +20,7 @@ pub fn regex(pattern: &str) -> Result<Regex, RegexError> {
     built.map_err(RegexError)
 }
 
-/// The expression of a path. That of an Ingress may use PCRE's look-around and backreferences.
+/// The expression of a path. In an Ingress, it may use PCRE's look-around and backreferences.
 pub enum PathRegex {
     Linear(Regex),
     Backtracking(fancy_regex::Regex),

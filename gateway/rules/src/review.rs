@@ -19,7 +19,7 @@ pub struct Review {
     pub references: Vec<(&'static str, ObjectKey)>,
 }
 
-/// The first of `objects` is reviewed. The others are its class, and those of its references that exist.
+/// The first of `objects` is reviewed. The others are its class, and the existing objects that it refers to.
 pub fn review(objects: &[Value]) -> Review {
     let inputs = Inputs {
         ingress_classes: of_kind(objects, "IngressClass"),

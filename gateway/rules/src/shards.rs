@@ -75,12 +75,15 @@ pub enum Omitted {
     Listener(String, String),
 }
 
+fn omitted_listener(listener: &Listener) -> Omitted {
+    Omitted::Listener(listener.port.front.clone(), listener.hostname.clone())
+}
+
 fn remove_largest(items: &mut Vec<Item>) -> io::Result<Omitted> {
-    let of_listener = |listener: &Listener| Omitted::Listener(listener.port.front.clone(), listener.hostname.clone());
     let mut sizes: HashMap<Omitted, usize> = HashMap::new();
     for item in items.iter() {
         match item {
-            Item::Listener(listener) => *sizes.entry(of_listener(listener)).or_default() += json_bytes(listener),
+            Item::Listener(listener) => *sizes.entry(omitted_listener(listener)).or_default() += json_bytes(listener),
             Item::Host(host) => {
                 for rule in &host.rules {
                     *sizes.entry(Omitted::Route(rule.source.clone())).or_default() += json_bytes(rule);
@@ -91,7 +94,7 @@ fn remove_largest(items: &mut Vec<Item>) -> io::Result<Omitted> {
     let largest = sizes.into_iter().max_by_key(|(part, size)| (*size, format!("{part:?}")));
     let (largest, _) = largest.ok_or_else(|| io::Error::other("an empty table is too large"))?;
     items.retain_mut(|item| match item {
-        Item::Listener(listener) => of_listener(listener) != largest,
+        Item::Listener(listener) => omitted_listener(listener) != largest,
         Item::Host(host) => {
             if let Omitted::Route(source) = &largest {
                 shrink(host, source);
@@ -106,14 +109,13 @@ fn remove_largest(items: &mut Vec<Item>) -> io::Result<Omitted> {
 /// instead, and if they are still too large then, their namespace gives up the host.
 fn shrink(host: &mut Host, source: &Source) {
     let closed = [Filter::Refuse(UNAVAILABLE)];
-    let is_own = |rule: &Rule| rule.source == *source;
-    let own = || host.rules.iter().filter(|rule| is_own(rule));
-    if !own().any(|rule| rule.all_filters().any(Filter::restricts_access)) {
-        host.rules.retain(|rule| !is_own(rule));
-    } else if own().all(|rule| rule.filters == closed) {
+    let mut own = host.rules.iter().filter(|rule| rule.source == *source);
+    if !own.clone().any(|rule| rule.all_filters().any(Filter::restricts_access)) {
+        host.rules.retain(|rule| rule.source != *source);
+    } else if own.all(|rule| rule.filters == closed) {
         give_up(host, source);
     } else {
-        for rule in host.rules.iter_mut().filter(|rule| is_own(rule)) {
+        for rule in host.rules.iter_mut().filter(|rule| rule.source == *source) {
             rule.filters = closed.to_vec();
             rule.affinity = None;
             for backend in &mut rule.backends {
@@ -124,7 +126,7 @@ fn shrink(host: &mut Host, source: &Source) {
     }
 }
 
-/// Another namespace keeps its rules if it holds the host, or if the host has no holder. Otherwise the host answers 503, so that
+/// Another namespace keeps its rules if it holds the host, or if the host has no holder. Otherwise the host returns 503, so that
 /// its requests reach no wildcard. Only if even that is too large, the host is left out.
 fn give_up(host: &mut Host, source: &Source) {
     let closed_host = [Rule::refusing(source.clone(), Match::default(), UNAVAILABLE)];

@@ -6,7 +6,7 @@ use crate::error::ValueError;
 pub const OF_ENTRY: [&str; 3] = ["service_name", "service_port", "location_path"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum TemplatePart {
     Text(String),
     /// A group of the path's expression.
     Group(usize),
@@ -53,19 +53,19 @@ pub enum Variable {
     Parameter(String),
 }
 
-pub fn parse(template: &str) -> Result<Vec<Part>, ValueError> {
+pub fn parse(template: &str) -> Result<Vec<TemplatePart>, ValueError> {
     let mut parts = Vec::new();
     let mut rest = template;
     while let Some((text, after)) = rest.split_once('$') {
         if !text.is_empty() {
-            parts.push(Part::Text(text.to_owned()));
+            parts.push(TemplatePart::Text(text.to_owned()));
         }
         let name;
         (name, rest) = split_name(after);
         parts.push(part(name).ok_or_else(|| ValueError::UnknownVariable(name.to_owned()))?);
     }
     if !rest.is_empty() {
-        parts.push(Part::Text(rest.to_owned()));
+        parts.push(TemplatePart::Text(rest.to_owned()));
     }
     Ok(parts)
 }
@@ -81,15 +81,15 @@ fn split_name(text: &str) -> (&str, &str) {
     text.split_at(text.find(|next: char| !next.is_ascii_alphanumeric() && next != '_').unwrap_or(text.len()))
 }
 
-fn part(name: &str) -> Option<Part> {
+fn part(name: &str) -> Option<TemplatePart> {
     if let Ok(group @ 1..=9) = name.parse() {
-        return Some(Part::Group(group));
+        return Some(TemplatePart::Group(group));
     }
     if let Some(known) = OF_ENTRY.into_iter().find(|known| *known == name) {
-        return Some(Part::Variable(Variable::OfEntry(known)));
+        return Some(TemplatePart::Variable(Variable::OfEntry(known)));
     }
     let variable = match name.to_ascii_lowercase().as_str() {
-        "literal_dollar" => return Some(Part::Text("$".to_owned())),
+        "literal_dollar" => return Some(TemplatePart::Text("$".to_owned())),
         "host" | "server_name" => Variable::Hostname,
         "best_http_host" => Variable::ClientHost,
         "scheme" => Variable::Scheme,
@@ -121,7 +121,7 @@ fn part(name: &str) -> Option<Part> {
             _ => return None,
         },
     };
-    Some(Part::Variable(variable))
+    Some(TemplatePart::Variable(variable))
 }
 
 #[cfg(test)]
@@ -130,10 +130,10 @@ mod tests {
 
     #[test]
     fn a_name_ends_where_nginx_ends_it() {
-        let text = |text: &str| Part::Text(text.to_owned());
-        assert_eq!(parse("/$12").unwrap(), [text("/"), Part::Group(1), text("2")]);
-        assert_eq!(parse("${HOST}x$host-y").unwrap()[1..], [text("x"), Part::Variable(Variable::Hostname), text("-y")]);
-        assert_eq!(parse("$http_x_a").unwrap(), [Part::Variable(Variable::Header("x-a".to_owned()))]);
+        let text = |text: &str| TemplatePart::Text(text.to_owned());
+        assert_eq!(parse("/$12").unwrap(), [text("/"), TemplatePart::Group(1), text("2")]);
+        assert_eq!(parse("${HOST}x$host-y").unwrap()[1..], [text("x"), TemplatePart::Variable(Variable::Hostname), text("-y")]);
+        assert_eq!(parse("$http_x_a").unwrap(), [TemplatePart::Variable(Variable::Header("x-a".to_owned()))]);
         for unknown in ["$", "$hostx", "${host", "$0", "$http_", "$ä"] {
             assert!(matches!(parse(unknown), Err(ValueError::UnknownVariable(_))), "{unknown}");
         }

@@ -42,6 +42,10 @@ struct Entries {
     bytes: usize,
 }
 
+fn forbids_caching(directive: &str) -> bool {
+    ["no-cache", "no-store", "private"].iter().any(|word| directive.eq_ignore_ascii_case(word))
+}
+
 impl AuthCache {
     pub fn new(key: Template, lifetimes: Vec<(u16, u64)>) -> AuthCache {
         AuthCache { key, lifetimes, entries: Mutex::default() }
@@ -50,7 +54,10 @@ impl AuthCache {
     /// `None` for a request that lacks all parts of the key. Such requests have nothing in common, so one must not let the others
     /// in.
     pub fn key(&self, facts: &Facts<'_>) -> Option<Key> {
-        let filled = Some(self.key.bytes(facts)).filter(|filled| !filled.is_empty())?;
+        let filled = self.key.bytes(facts);
+        if filled.is_empty() {
+            return None;
+        }
         let mut digest = Context::new(&SHA256);
         for part in [facts.hostname.as_bytes(), b"/", &filled] {
             digest.update(part);
@@ -65,10 +72,9 @@ impl AuthCache {
 
     /// As in nginx, a response that sets a cookie or forbids caching is not kept. `all` are its headers.
     pub fn put(&self, key: Key, response: &AuthResponse, all: &HeaderMap) {
-        let forbids = |item: &str| ["no-cache", "no-store", "private"].iter().any(|word| item.eq_ignore_ascii_case(word));
         let lifetime = self.lifetimes.iter().find(|(code, _)| response.status == *code);
         let Some((_, milliseconds)) = lifetime else { return };
-        if all.contains_key(SET_COOKIE) || items(all, &CACHE_CONTROL, ',').any(forbids) {
+        if all.contains_key(SET_COOKIE) || items(all, &CACHE_CONTROL, ',').any(forbids_caching) {
             return;
         }
         let bytes = ENTRY_BYTES + response.headers.values().map(|value| value.len()).sum::<usize>();

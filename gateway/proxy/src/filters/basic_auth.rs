@@ -13,7 +13,7 @@ use super::htpasswd;
 
 const CREDENTIALS_LIMIT_BYTES: usize = 1024;
 const REMEMBERED_LOGINS: usize = 4096;
-/// Hashes are slow on purpose. Wrong passwords can keep only one processor busy.
+/// Hashes are slow on purpose. Wrong passwords can keep only one CPU busy.
 static HASHING: Semaphore = Semaphore::const_new(1);
 
 pub struct BasicAuth {
@@ -39,9 +39,9 @@ impl BasicAuth {
         let Some(colon) = credentials.iter().position(|byte| *byte == b':') else { return false };
         let user = std::str::from_utf8(&credentials[..colon]).ok();
         let Some(hash) = user.and_then(|user| self.users.get(user)).cloned() else { return false };
-        let turn = HASHING.acquire().await;
+        let permit = HASHING.acquire().await;
         let verifying = trireme_system::spawn_blocking(move || {
-            let _turn = turn;
+            let _permit = permit;
             htpasswd::verify(&credentials[colon + 1..], &hash)
         });
         let is_right = verifying.await.unwrap_or(false);
@@ -60,5 +60,8 @@ impl BasicAuth {
 pub fn credentials(headers: &HeaderMap) -> Option<Vec<u8>> {
     let value = headers.get(AUTHORIZATION).filter(|value| value.len() <= CREDENTIALS_LIMIT_BYTES)?;
     let (scheme, encoded) = value.to_str().ok()?.split_once(' ')?;
-    STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))
+    if !scheme.eq_ignore_ascii_case("basic") {
+        return None;
+    }
+    STANDARD.decode(encoded.trim()).ok()
 }

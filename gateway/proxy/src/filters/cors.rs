@@ -10,7 +10,7 @@ use trireme_gateway_rules::table::Cors;
 pub struct Grant {
     /// Empty for an origin that is not allowed.
     headers: HeaderMap,
-    /// The gateway answers the request itself.
+    /// The gateway responds to the request itself.
     pub is_preflight: bool,
     keeps_backends_grant: bool,
 }
@@ -18,10 +18,9 @@ pub struct Grant {
 impl Grant {
     pub fn new(cors: &Cors, request: &Parts) -> Grant {
         let is_public = has_star(&cors.origins) && !cors.allows_credentials;
-        let is_listed =
-            |origin: &&HeaderValue| origin.to_str().is_ok_and(|origin| cors.origins.iter().any(|it| covers(cors, it, origin)));
+
         let star = HeaderValue::from_static("*");
-        let origin = match request.headers.get(ORIGIN).filter(is_listed) {
+        let origin = match request.headers.get(ORIGIN).filter(|origin| is_listed(cors, origin)) {
             Some(_) if is_public => Some(&star),
             None if is_public && cors.is_like_nginx => Some(&star),
             origin => origin,
@@ -46,6 +45,10 @@ impl Grant {
     }
 }
 
+fn is_listed(cors: &Cors, origin: &HeaderValue) -> bool {
+    origin.to_str().is_ok_and(|origin| cors.origins.iter().any(|pattern| covers(cors, pattern, origin)))
+}
+
 fn has_star(list: &[String]) -> bool {
     list.iter().any(|item| item == "*")
 }
@@ -56,20 +59,36 @@ fn granted(cors: &Cors, origin: &HeaderValue, request: &HeaderMap, is_preflight:
     if cors.allows_credentials {
         granted.insert(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
     }
-    // With credentials, browsers take no `*`. So the response is what was asked for.
-    let mut list = |name: HeaderName, items: &[String], asked: Option<&HeaderValue>| {
-        let value = if has_star(items) { asked.cloned() } else { HeaderValue::try_from(items.join(", ")).ok() };
-        granted.extend(value.filter(|value| !value.is_empty()).map(|value| (name, value)));
-    };
+
     let star = HeaderValue::from_static("*");
     let may_expose_all = cors.is_like_nginx || !cors.allows_credentials;
-    list(header::ACCESS_CONTROL_EXPOSE_HEADERS, &cors.exposed_headers, may_expose_all.then_some(&star));
+    add_list(&mut granted, header::ACCESS_CONTROL_EXPOSE_HEADERS, &cors.exposed_headers, may_expose_all.then_some(&star));
     if is_preflight || cors.is_like_nginx {
-        list(header::ACCESS_CONTROL_ALLOW_METHODS, &cors.methods, request.get(header::ACCESS_CONTROL_REQUEST_METHOD));
-        list(header::ACCESS_CONTROL_ALLOW_HEADERS, &cors.headers, request.get(header::ACCESS_CONTROL_REQUEST_HEADERS));
+        add_list(
+            &mut granted,
+            header::ACCESS_CONTROL_ALLOW_METHODS,
+            &cors.methods,
+            request.get(header::ACCESS_CONTROL_REQUEST_METHOD),
+        );
+        add_list(
+            &mut granted,
+            header::ACCESS_CONTROL_ALLOW_HEADERS,
+            &cors.headers,
+            request.get(header::ACCESS_CONTROL_REQUEST_HEADERS),
+        );
         granted.insert(header::ACCESS_CONTROL_MAX_AGE, cors.max_age_seconds.into());
     }
     granted
+}
+
+/// Browsers accept no `*` for a request with credentials, so a list with `*` is replaced by what the client has `asked` for.
+fn add_list(granted: &mut HeaderMap, name: HeaderName, items: &[String], asked: Option<&HeaderValue>) {
+    let value = if has_star(items) { asked.cloned() } else { HeaderValue::try_from(items.join(", ")).ok() };
+    if let Some(value) = value
+        && !value.is_empty()
+    {
+        granted.insert(name, value);
+    }
 }
 
 /// `https://*.example.com` has the names below `example.com`, with that scheme and its usual port.
@@ -78,10 +97,11 @@ fn covers(cors: &Cors, pattern: &str, origin: &str) -> bool {
     if pattern == "*" || pattern == origin {
         return true;
     }
-    let (Some((scheme, host, port)), Some(origin)) = (split(pattern), split(&origin)) else { return false };
-    let labels = host.strip_prefix('*').and_then(|suffix| origin.1.strip_suffix(suffix));
-    let has_host = host == origin.1 || labels.is_some_and(|labels| !cors.is_like_nginx || !labels.contains('.'));
-    scheme == origin.0 && has_host && port == origin.2
+    let Some((scheme, host, port)) = split(pattern) else { return false };
+    let Some((origin_scheme, origin_host, origin_port)) = split(&origin) else { return false };
+    let labels = host.strip_prefix('*').and_then(|suffix| origin_host.strip_suffix(suffix));
+    let has_host = host == origin_host || labels.is_some_and(|labels| !cors.is_like_nginx || !labels.contains('.'));
+    scheme == origin_scheme && has_host && port == origin_port
 }
 
 fn split(origin: &str) -> Option<(&str, &str, &str)> {

@@ -116,18 +116,19 @@ pub fn address_text(address: IpAddr) -> HeaderValue {
 
 /// For headers and for trailers, which some servers merge with the headers. Returns what it has removed.
 pub fn remove_claims(headers: &mut HeaderMap, allowed: HeaderNames) -> Vec<(HeaderName, HeaderValue)> {
-    let is_refused = |(name, _): &(&HeaderName, &HeaderValue)| {
-        let name = name.as_str();
-        if name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
-            return RESERVED.contains(&name);
-        }
-        allowed == HeaderNames::Plain || RESERVED.contains(&name.replace(|it: char| !it.is_ascii_alphanumeric(), "-").as_str())
-    };
-    let refused: Vec<_> = headers.iter().filter(is_refused).map(|(name, value)| (name.clone(), value.clone())).collect();
+    let refused = headers.iter().filter(|(name, _)| is_refused(name.as_str(), allowed));
+    let refused: Vec<_> = refused.map(|(name, value)| (name.clone(), value.clone())).collect();
     for (name, _) in &refused {
         headers.remove(name);
     }
     refused
+}
+
+fn is_refused(name: &str, allowed: HeaderNames) -> bool {
+    if name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
+        return RESERVED.contains(&name);
+    }
+    allowed == HeaderNames::Plain || RESERVED.contains(&name.replace(|it: char| !it.is_ascii_alphanumeric(), "-").as_str())
 }
 
 /// 32 hexadecimal digits, as in nginx. They are unique, but no secret.
@@ -146,7 +147,7 @@ pub fn new_request_id() -> HeaderValue {
 pub struct Hops(Vec<HeaderValue>);
 
 impl Hops {
-    pub fn of(headers: &HeaderMap) -> Hops {
+    pub fn from_headers(headers: &HeaderMap) -> Hops {
         Hops(headers.get_all(LOOP_HEADER).iter().cloned().collect())
     }
 

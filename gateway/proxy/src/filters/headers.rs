@@ -15,10 +15,9 @@ pub struct HeaderChanges {
 
 impl HeaderChanges {
     pub fn new(changes: &table::HeaderChanges) -> Option<HeaderChanges> {
-        let header = |(name, value): &(String, String)| HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value).ok());
         Some(HeaderChanges {
-            set: changes.set.iter().map(header).collect::<Option<_>>()?,
-            add: changes.add.iter().map(header).collect::<Option<_>>()?,
+            set: changes.set.iter().map(parse_header).collect::<Option<_>>()?,
+            add: changes.add.iter().map(parse_header).collect::<Option<_>>()?,
             remove: changes.remove.iter().map(|name| name.parse().ok()).collect::<Option<_>>()?,
         })
     }
@@ -36,6 +35,10 @@ impl HeaderChanges {
     }
 }
 
+fn parse_header((name, value): &(String, String)) -> Option<(HeaderName, HeaderValue)> {
+    Some((HeaderName::try_from(name).ok()?, HeaderValue::try_from(value).ok()?))
+}
+
 /// The items of all lines of a header whose value is a list.
 pub fn items<'a>(headers: &'a HeaderMap, name: &HeaderName, separator: char) -> impl Iterator<Item = &'a str> + use<'a> {
     let lines = headers.get_all(name).into_iter().filter_map(|value| std::str::from_utf8(value.as_bytes()).ok());
@@ -48,11 +51,15 @@ pub fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 
 /// Removes a header in all spellings that a server in the style of CGI takes for it.
 pub fn remove_all_spellings(headers: &mut HeaderMap, name: &HeaderName) {
-    let plain = |name: &HeaderName| name.as_str().replace(|it: char| !it.is_ascii_alphanumeric(), "-");
-    let is_alike = |other: &&HeaderName| other.as_str().len() == name.as_str().len() && plain(other) == plain(name);
-    for other in headers.keys().filter(is_alike).cloned().collect::<Vec<_>>() {
+    let alike =
+        headers.keys().filter(|other| other.as_str().len() == name.as_str().len() && with_hyphens(other) == with_hyphens(name));
+    for other in alike.cloned().collect::<Vec<_>>() {
         headers.remove(other);
     }
+}
+
+fn with_hyphens(name: &HeaderName) -> String {
+    name.as_str().replace(|it: char| !it.is_ascii_alphanumeric(), "-")
 }
 
 /// HTTP/2 may send each cookie by itself, and HTTP/1 may not.
@@ -78,15 +85,13 @@ pub fn ask_for_upgrade(headers: &mut HeaderMap, protocol: HeaderValue) {
     headers.insert(UPGRADE, protocol);
 }
 
+fn is_hop_by_hop(name: &HeaderName) -> bool {
+    matches!(name.as_str(), "connection" | "keep-alive" | "proxy-connection" | "te" | "transfer-encoding" | "upgrade" | "expect")
+}
+
 /// Removes what belongs to one connection (RFC 9110, 7.6.1). gRPC needs `TE: trailers`.
 pub fn remove_hop_by_hop(headers: &mut HeaderMap) {
-    let is_hop_by_hop = |name: &&HeaderName| {
-        matches!(
-            name.as_str(),
-            "connection" | "keep-alive" | "proxy-connection" | "te" | "transfer-encoding" | "upgrade" | "expect"
-        )
-    };
-    let mut names: Vec<HeaderName> = headers.keys().filter(is_hop_by_hop).cloned().collect();
+    let mut names: Vec<HeaderName> = headers.keys().filter(|name| is_hop_by_hop(name)).cloned().collect();
     if names.is_empty() {
         return;
     }

@@ -56,9 +56,12 @@ fn with_query(mut url: String, facts: &Facts<'_>) -> String {
     url
 }
 
+fn usual_port(scheme: &str) -> u16 {
+    if scheme == "https" { 443 } else { 80 }
+}
+
 pub fn location(redirect: &Redirect, change: Option<&PathChange>, facts: &Facts<'_>) -> Option<String> {
     let forwarded = facts.forwarded;
-    let usual_port = |scheme: &str| if scheme == "https" { 443 } else { 80 };
     let scheme = redirect.scheme.as_deref().unwrap_or(forwarded.scheme());
     let own_port = forwarded.port.to_str().ok().and_then(|port| port.parse().ok()).unwrap_or(facts.listener_port);
     let port = redirect.port.or(redirect.scheme.as_deref().map(usual_port)).unwrap_or(own_port);

@@ -7,7 +7,7 @@ use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use trireme_gateway_rules::{
     patterns::PathRegex,
     table::Source,
-    variables::{self, Part, Variable},
+    variables::{self, TemplatePart, Variable},
 };
 use trireme_primitives::clock::Clock;
 
@@ -59,11 +59,16 @@ impl Facts<'_> {
     }
 
     fn value(&self, variable: &Variable) -> Cow<'_, [u8]> {
-        let of_certificate = |part: fn(&ClientCertificate) -> &str| self.certificate.map_or("", part);
         let text = match variable {
             Variable::Hostname => self.hostname,
             Variable::ClientHost => return self.client_host().as_bytes().into(),
-            Variable::Scheme => ["http", "https"][usize::from(self.has_tls)],
+            Variable::Scheme => {
+                if self.has_tls {
+                    "https"
+                } else {
+                    "http"
+                }
+            }
             Variable::ClientScheme => self.forwarded.scheme(),
             Variable::ClientPort => return self.forwarded.port.as_bytes().into(),
             Variable::ClientPortSuffix => match self.forwarded.port.as_bytes() {
@@ -97,9 +102,9 @@ impl Facts<'_> {
             }
             Variable::Namespace => &self.source.namespace,
             Variable::IngressName => &self.source.name,
-            Variable::CertificateSubject => of_certificate(|certificate| &certificate.subject),
-            Variable::CertificateIssuer => of_certificate(|certificate| &certificate.issuer),
-            Variable::EscapedCertificate => of_certificate(|certificate| &certificate.escaped),
+            Variable::CertificateSubject => self.certificate.map_or("", |certificate| &certificate.subject),
+            Variable::CertificateIssuer => self.certificate.map_or("", |certificate| &certificate.issuer),
+            Variable::EscapedCertificate => self.certificate.map_or("", |certificate| &certificate.escaped),
             Variable::CertificateVerdict => {
                 return self.certificate.map(ClientCertificate::verdict_text).unwrap_or_default().into_bytes().into();
             }
@@ -121,7 +126,7 @@ fn named<'a>(pairs: impl Iterator<Item = &'a str>, name: &str) -> &'a str {
     pairs.find(|(key, _)| key.eq_ignore_ascii_case(name)).map_or("", |(_, value)| value)
 }
 
-pub struct Template(Box<[Part]>);
+pub struct Template(Box<[TemplatePart]>);
 
 impl Template {
     pub fn new(text: &str) -> Option<Template> {
@@ -129,7 +134,7 @@ impl Template {
     }
 
     fn has(&self, is_meant: impl Fn(&Variable) -> bool) -> bool {
-        self.0.iter().any(|part| matches!(part, Part::Variable(variable) if is_meant(variable)))
+        self.0.iter().any(|part| matches!(part, TemplatePart::Variable(variable) if is_meant(variable)))
     }
 
     pub fn is_empty(&self) -> bool {
@@ -145,8 +150,11 @@ impl Template {
     }
 
     fn groups(&self, facts: &Facts<'_>) -> Vec<String> {
-        let has_group = self.0.iter().any(|part| matches!(part, Part::Group(_)));
-        facts.regex.filter(|_| has_group).map(|regex| facts.path.groups(regex)).unwrap_or_default()
+        let has_group = self.0.iter().any(|part| matches!(part, TemplatePart::Group(_)));
+        match facts.regex {
+            Some(regex) if has_group => facts.path.groups(regex),
+            _ => Vec::new(),
+        }
     }
 
     pub fn bytes(&self, facts: &Facts<'_>) -> Vec<u8> {
@@ -154,9 +162,9 @@ impl Template {
         let mut bytes = Vec::new();
         for part in &self.0 {
             match part {
-                Part::Text(text) => bytes.extend(text.as_bytes()),
-                Part::Group(number) => bytes.extend(groups.get(*number).map_or(&[][..], String::as_bytes)),
-                Part::Variable(variable) => bytes.extend(facts.value(variable).iter()),
+                TemplatePart::Text(text) => bytes.extend(text.as_bytes()),
+                TemplatePart::Group(number) => bytes.extend(groups.get(*number).map_or(&[][..], String::as_bytes)),
+                TemplatePart::Variable(variable) => bytes.extend(facts.value(variable).iter()),
             }
         }
         bytes
@@ -174,12 +182,12 @@ impl Template {
         for part in &self.0 {
             let is_in_query = url.contains('?');
             match part {
-                Part::Text(text) => url += text,
-                Part::Group(number) => {
+                TemplatePart::Text(text) => url += text,
+                TemplatePart::Group(number) => {
                     let group = groups.get(*number).map_or(&[][..], String::as_bytes);
                     url.extend(percent_encode(group, if is_in_query { QUERY_SYNTAX } else { CONTROLS }));
                 }
-                Part::Variable(variable) => {
+                TemplatePart::Variable(variable) => {
                     let is_free_text = matches!(variable, Variable::Cookie(_) | Variable::User | Variable::CertificateSubject)
                         || matches!(variable, Variable::Header(name) if name != "host" && is_in_query);
                     let escaped = match variable {

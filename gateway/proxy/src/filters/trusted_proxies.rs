@@ -39,9 +39,12 @@ impl TrustedProxies {
         self.sends_proxy_protocol && self.trusts(peer)
     }
 
-    /// `None` if the request's connection is not that of a trusted proxy.
+    /// `None` if the request's connection does not come from a trusted proxy.
     pub fn report(&self, connection: &Forwarded, headers: &HeaderMap) -> Option<Forwarded> {
-        let header = self.address_header.as_ref().filter(|_| self.trusts(connection.address))?;
+        let header = self.address_header.as_ref()?;
+        if !self.trusts(connection.address) {
+            return None;
+        }
         let address = self.client(connection.address, headers, header);
         let mut reported = Forwarded { address, client: address_text(address), ..connection.clone() };
         if self.extends_list {
@@ -71,19 +74,22 @@ impl TrustedProxies {
     }
 }
 
+fn first_item<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
+    items(headers, name, ',').next().filter(|value| !value.is_empty())
+}
+
 fn add_origin(reported: &mut Forwarded, headers: &HeaderMap) {
-    let first = |name: &HeaderName| items(headers, name, ',').next().filter(|value| !value.is_empty());
     reported.is_reported = true;
-    if let Some(scheme) = first(&FORWARDED_PROTO) {
+    if let Some(scheme) = first_item(headers, &FORWARDED_PROTO) {
         let is_secure = scheme.eq_ignore_ascii_case("https") || scheme.eq_ignore_ascii_case("wss");
         if is_secure != reported.is_secure {
             reported.port = if is_secure { 443 } else { 80 }.into();
         }
         reported.is_secure = is_secure;
     }
-    if let Some(port) = first(&FORWARDED_PORT).and_then(|port| port.parse::<u16>().ok()) {
+    if let Some(port) = first_item(headers, &FORWARDED_PORT).and_then(|port| port.parse::<u16>().ok()) {
         reported.port = port.into();
     }
-    let host = first(&FORWARDED_HOST).filter(|host| !host.contains('@') && Authority::try_from(*host).is_ok());
+    let host = first_item(headers, &FORWARDED_HOST).filter(|host| !host.contains('@') && Authority::try_from(*host).is_ok());
     reported.host = host.and_then(|host| HeaderValue::try_from(host).ok());
 }

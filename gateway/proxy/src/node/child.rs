@@ -32,8 +32,9 @@ impl Child {
             .stdout(Stdio::piped());
         // Ctrl-C in the agent's terminal must not end it.
         let mut process = command.process_group(0).spawn()?;
-        let pipes = process.stdin.take().zip(process.stdout.take());
-        let (input, output) = pipes.ok_or_else(|| io::Error::other("the proxy has no pipes"))?;
+        let (Some(input), Some(output)) = (process.stdin.take(), process.stdout.take()) else {
+            return Err(io::Error::other("the proxy has no pipes"));
+        };
         Ok(Child { process, input, output: BufReader::new(output) })
     }
 
@@ -62,7 +63,7 @@ impl Child {
             messages::receive(&mut self.output).await
         };
         let replied = timeout(REPLY_TIMEOUT, conversation).await;
-        // It would keep its share of the connections, and answer none.
+        // It would keep its share of the connections, and serve none of them.
         replied.inspect_err(|_| drop(self.process.start_kill()))?
     }
 }

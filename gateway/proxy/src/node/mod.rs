@@ -32,9 +32,9 @@ use crate::messages::{Settings, current_proxy_file};
 
 /// How often ports that are in use are tried again, and the addresses are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Changes that come faster share one update.
-const MIN_PAUSE: Duration = Duration::from_millis(10);
+const MIN_UPDATE_INTERVAL: Duration = Duration::from_millis(10);
 const METRICS_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub struct GatewayConfig {
@@ -73,7 +73,8 @@ impl MetricsReader {
 pub async fn run(informers: &Informers, config: GatewayConfig, recorder: Recorder) {
     let changed = Arc::new(Notify::new());
     let nodes: Arc<Informer<Node>> = informers.get();
-    let (own_name, notified) = (config.node_name.clone(), changed.clone());
+    let own_name = config.node_name.clone();
+    let notified = changed.clone();
     nodes.on_later_change(move |change| {
         if name(&change.object().metadata) == own_name {
             notified.notify_one();
@@ -96,10 +97,10 @@ pub async fn run(informers: &Informers, config: GatewayConfig, recorder: Recorde
         if let Err(error) = gateway.update().await {
             tracing::warn!(%error, "failed to update the gateway; retrying");
             gateway.child = None;
-            sleep(RETRY_PAUSE).await;
+            sleep(RETRY_DELAY).await;
             continue;
         }
-        sleep(MIN_PAUSE).await;
+        sleep(MIN_UPDATE_INTERVAL).await;
         gateway.wait().await;
     }
 }
@@ -146,7 +147,10 @@ impl Gateway {
             let Some(running) = child else { continue };
             match running.metrics().await {
                 Ok(text) => drop(request.send(text)),
-                Err(_) => return *child = None,
+                Err(_) => {
+                    *child = None;
+                    return;
+                }
             }
         }
     }

@@ -23,7 +23,7 @@ pub fn addresses_of(node: &Node) -> Option<Vec<IpAddr>> {
     Some(addresses)
 }
 
-/// `api` and `slices` are those of the Service `kubernetes`.
+/// `api` and `slices` belong to the Service `kubernetes`.
 pub fn collect(nodes: &[Arc<Node>], api: Option<&Service>, slices: &[Arc<EndpointSlice>]) -> Protected {
     let cluster_ips = api.and_then(|service| service.spec.as_ref()?.cluster_ips.as_ref()).into_iter().flatten();
     let masters = slices.iter().flat_map(|slice| slice.endpoints.iter().flatten()).flat_map(|endpoint| &endpoint.addresses);

@@ -68,22 +68,30 @@ impl Table {
         };
         let notified = changed.clone();
         table.secrets.on_later_change(move |_| notified.notify_one());
-        let (flag, notified) = (Arc::downgrade(&table.have_machines_changed), changed.clone());
+        let flag = Arc::downgrade(&table.have_machines_changed);
+        let notified = changed.clone();
         table.nodes.on_later_change_of(protected::addresses_of, move || {
             if let Some(flag) = flag.upgrade() {
                 flag.store(true, Ordering::Relaxed);
                 notified.notify_one();
             }
         });
-        let (services, secrets, notified) = (Arc::downgrade(&table.changed_services), table.secrets.clone(), changed.clone());
+        let services = Arc::downgrade(&table.changed_services);
+        let secrets = table.secrets.clone();
+        let notified = changed.clone();
         table.slices.on_later_change(move |change| {
-            // A cluster without a table has no work with this.
-            let Some(services) = services.upgrade().filter(|_| !secrets.list().is_empty()) else { return };
+            let Some(services) = services.upgrade() else { return };
+            // Without a table, no endpoints are in use.
+            if secrets.list().is_empty() {
+                return;
+            }
             let old = if let Change::Updated { old, .. } = change { Some(old) } else { None };
             services.lock().extend(old.into_iter().chain([change.object()]).filter_map(|slice| service_of(slice)));
             notified.notify_one();
         });
-        let (secrets, slices, is_synced) = (table.secrets.clone(), table.slices.clone(), table.is_synced.clone());
+        let secrets = table.secrets.clone();
+        let slices = table.slices.clone();
+        let is_synced = table.is_synced.clone();
         let nodes = table.nodes.clone();
         let services = table.services.clone();
         tokio::spawn(stop.run_until_cancelled_owned(async move {
@@ -104,7 +112,9 @@ impl Table {
 
     /// For a new proxy.
     pub fn send_everything_again(&mut self) {
-        self.shards.values_mut().for_each(|shard| shard.is_sent = false);
+        for shard in self.shards.values_mut() {
+            shard.is_sent = false;
+        }
         self.backends.clear();
         self.have_machines_changed.store(true, Ordering::Relaxed);
     }
@@ -152,8 +162,8 @@ impl Table {
     fn take_shards(&mut self) -> BTreeMap<String, Option<Arc<Vec<Item>>>> {
         let secrets = self.secrets.list_in(shards::NAMESPACE);
         let mut changes = BTreeMap::new();
-        let is_gone = |known: &String| !secrets.iter().any(|secret| name(&secret.metadata) == known);
-        changes.extend(self.shards.extract_if(.., |known, _| is_gone(known)).map(|(known, _)| (known, None)));
+        let gone = self.shards.extract_if(.., |known, _| !secrets.iter().any(|secret| name(&secret.metadata) == known));
+        changes.extend(gone.map(|(known, _)| (known, None)));
         for secret in &secrets {
             let shard_name = name(&secret.metadata);
             let known = self.shards.get(shard_name);

@@ -1,7 +1,7 @@
 //! One line of JSON for each request and each connection that is passed on. Only a thread of its own waits for the disk.
 
 use std::{
-    fs::{self, OpenOptions},
+    fs::{self, File, OpenOptions},
     io::{self, Write},
     net::SocketAddr,
     os::unix::fs::OpenOptionsExt,
@@ -110,16 +110,19 @@ impl AccessLog {
     }
 }
 
+fn open_for_append(path: &Path) -> io::Result<File> {
+    OpenOptions::new().create(true).append(true).mode(0o600).open(path)
+}
+
 /// The file is opened each time, as an older proxy may write and rotate it too. If that one runs as root, it creates files that
 /// this one can only rotate away.
 fn append(path: &Path, lines: &[u8]) -> io::Result<()> {
-    let open = || OpenOptions::new().create(true).append(true).mode(0o600).open(path);
-    match open() {
+    match open_for_append(path) {
         Ok(mut file) if file.metadata()?.len() < FILE_LIMIT_BYTES => file.write_all(lines),
         Err(error) if error.kind() != io::ErrorKind::PermissionDenied => Err(error),
         _ => {
             fs::rename(path, path.with_extension("log.1"))?;
-            open()?.write_all(lines)
+            open_for_append(path)?.write_all(lines)
         }
     }
 }

@@ -36,9 +36,9 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// The body of the response is read only so that its connection can be used again.
 const IGNORED_BODY_BYTES: usize = 64 * 1024;
 
-/// What a request to an authentication server needs to know of the client's request.
+/// A client's request that has found its rule, with what the filters need to send requests of their own.
 #[derive(Clone, Copy)]
-pub struct Asking<'a> {
+pub struct RoutedRequest<'a> {
     pub router: &'a Router,
     pub listener: &'a Listener,
     pub client: &'a Client,
@@ -57,14 +57,14 @@ pub fn unreachable(refusal: Refusal) -> Refusal {
 
 pub async fn check(
     auth: &AuthRequest,
-    asking: Asking<'_>,
+    routed: RoutedRequest<'_>,
     headers: &mut HeaderMap,
     effects: &mut Effects<'_>,
 ) -> Result<(), Refusal> {
     let mut asked = headers.clone();
     asked.remove(CONTENT_LENGTH);
     remove_claims(auth, headers);
-    let response = ask_auth_service(auth, asking, asked).await?;
+    let response = ask_auth_service(auth, routed, asked).await?;
     let cookies = response.headers.get_all(SET_COOKIE).iter().cloned();
     if auth.always_sets_cookies {
         let add = cookies.map(|cookie| (SET_COOKIE, cookie)).collect();
@@ -81,7 +81,7 @@ pub async fn check(
             }
             Ok(())
         }
-        (401, Some(sign_in)) => Err(Refusal::redirect(StatusCode::FOUND, Some(sign_in.url(asking.facts)))),
+        (401, Some(sign_in)) => Err(Refusal::redirect(StatusCode::FOUND, Some(sign_in.url(routed.facts)))),
         (401, None) => {
             let challenges = response.headers.get_all(WWW_AUTHENTICATE).iter().map(|value| (WWW_AUTHENTICATE, value.clone()));
             Err(Refusal { headers: challenges.collect(), ..response.status.into() })
@@ -98,23 +98,26 @@ pub fn remove_claims(auth: &AuthRequest, headers: &mut HeaderMap) {
     }
 }
 
-async fn ask_auth_service(auth: &AuthRequest, asking: Asking<'_>, headers: HeaderMap) -> Result<AuthResponse, Refusal> {
-    let cache = auth.cache.as_ref().filter(|_| matches!(auth.method, Method::GET | Method::HEAD));
-    let entry = cache.and_then(|cache| Some((cache, cache.key(asking.facts)?)));
+async fn ask_auth_service(auth: &AuthRequest, routed: RoutedRequest<'_>, headers: HeaderMap) -> Result<AuthResponse, Refusal> {
+    let cache = if matches!(auth.method, Method::GET | Method::HEAD) { auth.cache.as_ref() } else { None };
+    let entry = cache.and_then(|cache| Some((cache, cache.key(routed.facts)?)));
     if let Some(known) = entry.as_ref().and_then(|(cache, key)| cache.get(key)) {
         return Ok(known);
     }
-    let head = head(auth, asking, headers)
+    let head = head(auth, routed, headers)
         .ok_or_else(|| Refusal::because(StatusCode::BAD_REQUEST, "the URL for authentication is invalid"))?;
-    let limit = asking.timeouts.read.map_or(TIMEOUT, Duration::from_millis).min(TIMEOUT);
-    let response = timeout(limit, send(&auth.to, asking, head)).await.map_err(|_| failure("it has not answered in time"))??;
+    let limit = routed.timeouts.read.map_or(TIMEOUT, Duration::from_millis).min(TIMEOUT);
+    let response = timeout(limit, send(&auth.to, routed, head)).await.map_err(|_| failure("it has not answered in time"))??;
     let (response, body) = response.into_parts();
     if !body.is_end_stream() {
         tokio::spawn(timeout(limit, Limited::new(body, IGNORED_BODY_BYTES).collect()));
     }
-    let is_used = |name: &_| auth.response_headers.contains(name) || [SET_COOKIE, WWW_AUTHENTICATE].contains(name);
     let mut reply = AuthResponse { status: response.status, headers: HeaderMap::new() };
-    for (name, value) in response.headers.iter().filter(|(name, _)| is_used(name)) {
+    for (name, value) in &response.headers {
+        let is_used = auth.response_headers.contains(name) || [SET_COOKIE, WWW_AUTHENTICATE].contains(name);
+        if !is_used {
+            continue;
+        }
         // A copy, so that a cached response does not keep the connection's whole buffer.
         reply.headers.append(name, value.as_bytes().try_into().map_err(failure)?);
     }
@@ -124,16 +127,16 @@ async fn ask_auth_service(auth: &AuthRequest, asking: Asking<'_>, headers: Heade
     Ok(reply)
 }
 
-fn head(auth: &AuthRequest, asking: Asking<'_>, headers: HeaderMap) -> Option<Parts> {
+fn head(auth: &AuthRequest, routed: RoutedRequest<'_>, headers: HeaderMap) -> Option<Parts> {
     let (mut head, ()) = Request::new(()).into_parts();
     head.method = auth.method.clone();
-    head.uri = uri(&auth.to, asking.facts)?;
+    head.uri = uri(&auth.to, routed.facts)?;
     head.headers = headers;
     if !matches!(head.method, Method::GET | Method::HEAD) {
         head.headers.insert(CONTENT_LENGTH, 0.into());
     }
-    head.headers.insert(HOST, auth.to.host.clone().or_else(|| asking.facts.hostname.try_into().ok())?);
-    auth.headers.fill(asking.facts).apply(&mut head.headers);
+    head.headers.insert(HOST, auth.to.host.clone().or_else(|| routed.facts.hostname.try_into().ok())?);
+    auth.headers.fill(routed.facts).apply(&mut head.headers);
     Some(head)
 }
 
@@ -142,33 +145,33 @@ pub fn uri(to: &Destination, facts: &Facts<'_>) -> Option<Uri> {
     Uri::try_from(if target.starts_with('/') { target } else { format!("/{target}") }).ok()
 }
 
-async fn send(to: &Destination, asking: Asking<'_>, mut head: Parts) -> Result<Response<BoxedBody>, Refusal> {
-    asking.hops.write(&mut head.headers);
-    let has_tls = to.has_tls.unwrap_or(asking.facts.forwarded.is_secure);
+async fn send(to: &Destination, routed: RoutedRequest<'_>, mut head: Parts) -> Result<Response<BoxedBody>, Refusal> {
+    routed.hops.write(&mut head.headers);
+    let has_tls = to.has_tls.unwrap_or(routed.facts.forwarded.is_secure);
     let port = if has_tls { 443 } else { 80 };
     if let Some(pool) = &to.pool {
         pool.look_up().await.map_err(failure)?;
-        let own = &asking.listener.port;
+        let own = &routed.listener.port;
         if !pool.leads_to(port, &own.addresses, own.is_on_host) {
             let handling = Handling::default();
-            let mut forward = Forward::new(&asking.client.context, pool, asking.timeouts, &handling, Instant::now());
+            let mut forward = Forward::new(&routed.client.context, pool, routed.timeouts, &handling, Instant::now());
             let forwarded = forward.send(head, &mut Payload::default(), &mut None).await.map_err(unreachable)?;
             return Ok(forwarded.response.map(|body| Content::Backend(body).boxed_unsync()));
         }
     }
     // The host is one of this front, and the way through the network would only end here again.
-    let listener = asking.router.sibling_port(asking.listener, port).ok_or_else(|| failure("the gateway has no such port"))?;
+    let listener = routed.router.sibling_port(routed.listener, port).ok_or_else(|| failure("the gateway has no such port"))?;
     // In nginx, the request passes the server's own route, which tells the scheme.
     head.headers.entry("x-forwarded-proto").or_insert(http::HeaderValue::from_static(if has_tls { "https" } else { "http" }));
     let host = head.headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
     let client = Client {
-        context: asking.client.context.clone(),
+        context: routed.client.context.clone(),
         internal_port: listener.port.internal,
         server_name: has_tls.then(|| host.to_owned()),
-        certificate: asking.client.certificate.clone(),
-        forwarded: Arc::new(Forwarded::new(asking.facts.forwarded.address, has_tls, port)),
+        certificate: routed.client.certificate.clone(),
+        forwarded: Arc::new(Forwarded::new(routed.facts.forwarded.address, has_tls, port)),
         is_own: true,
         counts: Arc::default(),
     };
-    Ok((asking.client.context.route_own)(Arc::new(client), head).await)
+    Ok((routed.client.context.route_own)(Arc::new(client), head).await)
 }

@@ -13,7 +13,7 @@ use crate::{
     tls::Verdict,
 };
 
-/// `server_name` is that of the handshake.
+/// `server_name` is the name that the client has sent in the TLS handshake (SNI).
 pub fn check(
     check: &ClientCheck,
     subject: Option<&Regex>,
@@ -44,11 +44,12 @@ pub fn check(
     if subject.is_some_and(|subject| !certificate.is_some_and(|it| subject.is_match(it.subject.as_bytes()))) {
         return Err(Refusal::because(StatusCode::FORBIDDEN, "the client's certificate has another subject"));
     }
+    let passed_certificate = if check.passes_certificate { certificate } else { None };
     for (name, value) in [
         ("ssl-client-verify", Some(certificate.map_or("NONE".to_owned(), |it| it.verdict_text()))),
         ("ssl-client-subject-dn", certificate.map(|it| it.subject.clone())),
         ("ssl-client-issuer-dn", certificate.map(|it| it.issuer.clone())),
-        ("ssl-client-cert", certificate.filter(|_| check.passes_certificate).map(|it| it.escaped.clone())),
+        ("ssl-client-cert", passed_certificate.map(|it| it.escaped.clone())),
     ] {
         let name = HeaderName::from_static(name);
         remove_all_spellings(headers, &name);

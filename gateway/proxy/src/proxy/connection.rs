@@ -30,7 +30,7 @@ use trireme_transport::tcp::TcpConnection;
 
 use super::{
     access_log::Line,
-    context::{Client, Context},
+    context::{Client, ProxyContext},
     exchange, proxy_protocol,
     request_line::Lenient,
     streams::Passage,
@@ -45,7 +45,7 @@ const STREAMS_PER_CONNECTION: u32 = 128;
 const IDLE_CHECKS: u32 = 5;
 
 /// `any` is one of the port's listeners.
-pub async fn serve(context: Arc<Context>, mut stream: TcpStream, peer: SocketAddr, any: Arc<Listener>) -> io::Result<()> {
+pub async fn serve(context: Arc<ProxyContext>, mut stream: TcpStream, peer: SocketAddr, any: Arc<Listener>) -> io::Result<()> {
     let mut forwarded = Forwarded::new(peer.ip(), any.protocol.starts_with_tls(), any.port.public);
     if any.proxies.expects_proxy_protocol(peer.ip()) {
         let read = timeout(context.limits.handshake, Box::pin(proxy_protocol::read(&mut stream))).await?;
@@ -93,7 +93,7 @@ pub async fn serve(context: Arc<Context>, mut stream: TcpStream, peer: SocketAdd
 }
 
 /// For what fails before there is a request.
-fn log_failure(context: &Context, forwarded: &Forwarded, protocol: &str, code: Option<u16>, error: &dyn ToString) {
+fn log_failure(context: &ProxyContext, forwarded: &Forwarded, protocol: &str, code: Option<u16>, error: &dyn ToString) {
     let client = forwarded.client.to_str().unwrap_or_default();
     context.log.add(&Line { client, protocol, code, error: Some(&error.to_string()), ..Line::default() });
 }
@@ -121,7 +121,7 @@ async fn read_hello(stream: &mut TcpConnection) -> io::Result<(Accepted, Vec<u8>
 }
 
 fn client(
-    context: Arc<Context>,
+    context: Arc<ProxyContext>,
     forwarded: Forwarded,
     listener: &Listener,
     server_name: Option<String>,
@@ -191,7 +191,7 @@ async fn speak_http(
             connection.await
         }
     };
-    // hyper has answered such a request itself.
+    // hyper has already responded to such a request.
     if let Some(error) = ended.err().and_then(|error| error.downcast::<hyper::Error>().ok()).filter(|error| error.is_parse()) {
         log_failure(
             &client.context,

@@ -57,7 +57,7 @@ impl Default for Limits {
     }
 }
 
-pub struct Context {
+pub struct ProxyContext {
     pub limits: Limits,
     pub router: RwLock<Arc<Router>>,
     /// Routes a request without a body that the gateway sends to one of its own hosts.
@@ -80,7 +80,7 @@ pub struct Context {
     pub is_draining: AtomicBool,
 }
 
-impl Context {
+impl ProxyContext {
     pub fn router(&self) -> Arc<Router> {
         self.router.read().clone()
     }
@@ -88,7 +88,7 @@ impl Context {
 
 /// One connection of a client that speaks HTTP.
 pub struct Client {
-    pub context: Arc<Context>,
+    pub context: Arc<ProxyContext>,
     pub internal_port: u16,
     /// The name in the TLS handshake, which is empty if there was none. `None` without TLS.
     pub server_name: Option<String>,

@@ -21,10 +21,10 @@ type Polled = Poll<Option<io::Result<Frame<Bytes>>>>;
 pub struct Download {
     pub body: Incoming,
     /// Dropped after the body.
-    pub _lease: ConnectionGuard,
+    pub _connection_guard: ConnectionGuard,
     pub pause_limit: Option<Duration>,
     pub deadline: Option<Instant>,
-    /// A backend may stay silent while it is still getting the request, as that of a gRPC upload does.
+    /// A backend may stay silent while it is still getting the request, as it does during a gRPC upload.
     pub upload: Option<SharedProgress>,
     /// Runs while the backend keeps the client waiting.
     pub timer: Option<Pin<Box<Sleep>>>,

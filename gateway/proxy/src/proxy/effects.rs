@@ -23,7 +23,7 @@ pub struct Effects<'r> {
     pub hsts: Option<&'r HeaderValue>,
     pub cors: Option<Box<Grant>>,
     pub response_changes: Vec<Cow<'r, HeaderChanges>>,
-    /// Those of an authentication server. nginx sets them only on a success or a redirect.
+    /// The cookies from an authentication server. nginx sets them only on a success or a redirect.
     pub cookies_unless_error: Vec<HeaderValue>,
     rewrites: Option<Box<ResponseRewrites>>,
     /// With whether the client accepts it.
@@ -32,9 +32,9 @@ pub struct Effects<'r> {
 }
 
 impl<'r> Effects<'r> {
-    /// Notes a step that acts on the response. It counts wherever it stands, even if an earlier step answers the request.
-    pub fn note(&mut self, step: &'r CompiledFilter, facts: &Facts<'_>, request: &HeaderMap) {
-        match step {
+    /// Notes a filter that acts on the response. It counts wherever it stands, even if an earlier filter ends the request.
+    pub fn note(&mut self, filter: &'r CompiledFilter, facts: &Facts<'_>, request: &HeaderMap) {
+        match filter {
             CompiledFilter::ResponseHeaders(changes) => self.response_changes.push(Cow::Borrowed(changes)),
             CompiledFilter::SetResponseHeaders(headers) => self.response_changes.push(Cow::Owned(headers.fill(facts))),
             CompiledFilter::RewriteResponse { rewrites, location } => {
@@ -78,9 +78,11 @@ impl<'r> Effects<'r> {
         if let Some((settings, is_accepted)) = self.compression {
             response = gzip::compress(response, settings, is_accepted);
         }
-        match self.throttle.filter(|_| matches!(status.as_u16(), 200 | 206)) {
-            Some((bytes_per_second, after_bytes)) => response.map(|body| throttle(body, bytes_per_second, after_bytes)),
-            None => response,
+        if let Some((bytes_per_second, after_bytes)) = self.throttle
+            && matches!(status.as_u16(), 200 | 206)
+        {
+            response = response.map(|body| throttle(body, bytes_per_second, after_bytes));
         }
+        response
     }
 }

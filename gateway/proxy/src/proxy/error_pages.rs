@@ -8,7 +8,7 @@ use http::{
 use tokio::time::Instant;
 use trireme_gateway_rules::table::Handling;
 
-use super::{context::Context, download::Content, forward::Forward, refusal::Refusal, upload::Payload};
+use super::{context::ProxyContext, download::Content, forward::Forward, refusal::Refusal, upload::Payload};
 use crate::{
     filters::{headers::remove_hop_by_hop_of_response, templates::Facts},
     routes::{ErrorPages, Rule},
@@ -16,27 +16,30 @@ use crate::{
 
 pub fn describe_error(pages: &ErrorPages, status: StatusCode, facts: &Facts<'_>, headers: &mut HeaderMap) {
     let format = headers.get(ACCEPT).cloned();
-    let mut set = |name: &'static str, value: Option<HeaderValue>| match value {
-        Some(value) => headers.insert(HeaderName::from_static(name), value),
-        None => headers.remove(name),
-    };
-    set("x-code", Some(status.as_u16().into()));
-    set("x-format", format);
-    set("x-original-uri", HeaderValue::try_from(facts.path_and_query()).ok());
-    set("x-namespace", HeaderValue::try_from(&facts.source.namespace).ok());
-    set("x-ingress-name", HeaderValue::try_from(&facts.source.name).ok());
-    set("x-service-name", HeaderValue::try_from(&pages.settings.service_name).ok());
-    set("x-service-port", HeaderValue::try_from(&pages.settings.service_port).ok());
+    for (name, value) in [
+        ("x-code", Some(status.as_u16().into())),
+        ("x-format", format),
+        ("x-original-uri", HeaderValue::try_from(facts.path_and_query()).ok()),
+        ("x-namespace", HeaderValue::try_from(&facts.source.namespace).ok()),
+        ("x-ingress-name", HeaderValue::try_from(&facts.source.name).ok()),
+        ("x-service-name", HeaderValue::try_from(&pages.settings.service_name).ok()),
+        ("x-service-port", HeaderValue::try_from(&pages.settings.service_port).ok()),
+    ] {
+        match value {
+            Some(value) => headers.insert(HeaderName::from_static(name), value),
+            None => headers.remove(name),
+        };
+    }
 }
 
-/// `head` is that of the request before the filters. If the server of the pages fails, the error stays as it is.
+/// `head` is the request's head from before the filters. If the server of the pages fails, the error stays as it is.
 pub async fn replace(
     outcome: Result<Response<Content>, Refusal>,
     pages: &ErrorPages,
     mut head: Parts,
     rule: &Rule,
     facts: &Facts<'_>,
-    context: &Context,
+    context: &ProxyContext,
 ) -> Result<Response<Content>, Refusal> {
     let (status, challenge) = match &outcome {
         Ok(_) if !pages.settings.replaces_backend_errors => return outcome,

@@ -19,15 +19,15 @@ use trireme_gateway_rules::table::{PathMatch, Protocol};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    auth_request::Asking,
+    auth_request::RoutedRequest,
     context::{BoxedBody, Client},
     download::{Content, ResponseBody},
     effects::Effects,
     error_pages,
-    forward::{Forward, Forwarded},
+    filter_chain::FilterChain,
+    forward::{BackendResponse, Forward},
     record::Record,
     refusal::Refusal,
-    steps::Filtered,
     streams::relay,
     upload::{ClientBody, Payload},
 };
@@ -40,7 +40,7 @@ use crate::{
     },
     path::{self, Path},
     routes::{Backend, Balance, Listener, Router, Rule},
-    upstream::{Choice, Endpoint},
+    upstream::{Endpoint, EndpointChoice},
 };
 
 /// nginx's code for a request whose client has left.
@@ -83,8 +83,8 @@ async fn exchange(client: Arc<Client>, head: Parts, payload: Payload) -> Respons
         error: None,
     });
     let mut effects = Effects::default();
-    let routed = route(&router, &client, head, payload, &mut effects, &mut record).await;
-    let mut response = effects.change_response(routed.unwrap_or_else(|refusal| own_response(refusal, &mut record)));
+    let outcome = route(&router, &client, head, payload, &mut effects, &mut record).await;
+    let mut response = effects.change_response(outcome.unwrap_or_else(|refusal| own_response(refusal, &mut record)));
     *response.version_mut() = Version::HTTP_11;
     record.code = response.status().as_u16();
     // The client then opens its next connection to the newer proxy. Closing an idle one could lose a request.
@@ -99,6 +99,11 @@ fn invalid(why: &str) -> Refusal {
     Refusal::because(StatusCode::BAD_REQUEST, why)
 }
 
+/// Takes a request from its head to the head of its response.
+///
+/// It checks the request's form, host and path, finds the listener and the rule, and prepares the head for a backend. [`serve`]
+/// then runs the filters and forwards the request. If the rule has error pages, they may replace the result. A [`Refusal`] is any
+/// response that the gateway makes itself, including a redirect. The caller applies `effects` to both kinds of response.
 async fn route<'r>(
     router: &'r Router,
     client: &Client,
@@ -116,18 +121,20 @@ async fn route<'r>(
     let uri = record.uri.clone();
     let path = Path::parse(uri.path()).ok_or_else(|| invalid("the path is ambiguous"))?;
     let listener = listener(router, client, &hostname)?;
-    if let Some(reported) = listener.proxies.report(&client.forwarded, &head.headers).filter(|_| !client.is_own) {
+    if !client.is_own
+        && let Some(reported) = listener.proxies.report(&client.forwarded, &head.headers)
+    {
         record.forwarded = Arc::new(reported);
     }
     let rule = find_rule(router, listener, &hostname, &head, &path, record)?;
-    let hops = Hops::of(&head.headers);
+    let hops = Hops::from_headers(&head.headers);
     if hops.is_loop() {
         return Err(Refusal::because(StatusCode::LOOP_DETECTED, "the request has returned to the gateway too often"));
     }
 
     let handling = &rule.handling;
     effects.hides_server = handling.settings.hides_server_header;
-    effects.hsts = handling.hsts.as_ref().filter(|_| client.server_name.is_some());
+    effects.hsts = if client.server_name.is_some() { handling.hsts.as_ref() } else { None };
     let upgrade =
         head.extensions.remove::<OnUpgrade>().and_then(|connection| Some((headers::upgrade(&head.headers)?, connection)));
     let own_id = head.headers.get(REQUEST_ID).filter(|id| !id.is_empty()).cloned();
@@ -154,9 +161,9 @@ async fn route<'r>(
         clock: &*client.context.clock,
     };
     prepare(&mut head, &facts, rule, client).ok_or_else(|| invalid("the path is invalid"))?;
-    let asking = Asking { router, listener, client, facts: &facts, hops: &hops, timeouts: &handling.timeouts };
+    let routed = RoutedRequest { router, listener, client, facts: &facts, hops: &hops, timeouts: &handling.timeouts };
     let unfiltered = rule.has_error_pages.then(|| Box::new(head.clone()));
-    let mut outcome = serve(rule, asking, head, &mut payload, upgrade, effects, record).await;
+    let mut outcome = serve(rule, routed, head, &mut payload, upgrade, effects, record).await;
     if let (Some(pages), Some(mut head)) = (effects.error_pages, unfiltered) {
         hops.write(&mut head.headers);
         outcome = Box::pin(error_pages::replace(outcome, pages, *head, rule, &facts, &client.context)).await;
@@ -185,31 +192,34 @@ fn find_rule<'r>(
         ));
     }
     let loosely_matched = path::loose_key(&path.key).and_then(|key| router.rule(listener, hostname, head, &key));
-    // The paths of one Ingress have the same protection, except those of no-auth-locations, which have fewer steps.
-    let is_of_same_ingress =
-        |other: &Rule| rule.is_ingress && Arc::ptr_eq(&other.source, &rule.source) && other.steps.len() == rule.steps.len();
-    if loosely_matched.is_some_and(|other| other.may_protect && !std::ptr::eq(other, rule) && !is_of_same_ingress(other)) {
+    if loosely_matched.is_some_and(|other| other.may_protect && !has_same_protection(rule, other)) {
         return Err(invalid("the backend may read the path as that of another rule, whose filters it has not passed"));
     }
     Ok(rule)
 }
 
+/// The paths of one Ingress have the same protection, except the no-auth-locations, which have fewer filters.
+fn has_same_protection(rule: &Rule, other: &Rule) -> bool {
+    let is_of_same_ingress = rule.is_ingress && Arc::ptr_eq(&other.source, &rule.source);
+    std::ptr::eq(other, rule) || (is_of_same_ingress && other.filters.len() == rule.filters.len())
+}
+
 /// Runs the filters, and gets the response of a backend.
 async fn serve<'r>(
     rule: &'r Rule,
-    asking: Asking<'_>,
+    routed: RoutedRequest<'_>,
     mut head: Parts,
     payload: &mut Payload,
     upgrade: Option<(HeaderValue, OnUpgrade)>,
     effects: &mut Effects<'r>,
     record: &mut Record,
 ) -> Result<Response<Content>, Refusal> {
-    let facts = asking.facts;
-    let mut filtered = Filtered { rule, asking, head: &mut head, payload, effects, running: &mut record.running };
-    filtered.run(&rule.steps).await?;
-    let (backend, preferred) = choose(rule, filtered.head)?;
-    filtered.run(&backend.steps).await?;
-    asking.hops.write(&mut head.headers);
+    let facts = routed.facts;
+    let mut chain = FilterChain { rule, routed, head: &mut head, payload, effects, running: &mut record.running };
+    chain.run(&rule.filters).await?;
+    let (backend, preferred) = choose(rule, chain.head)?;
+    chain.run(&backend.filters).await?;
+    routed.hops.write(&mut head.headers);
 
     let fallback = effects.error_pages.filter(|pages| pages.settings.is_fallback && backend.has_no_endpoint());
     let pool = match fallback {
@@ -222,7 +232,7 @@ async fn serve<'r>(
     if let Some((protocol, _)) = &upgrade {
         headers::ask_for_upgrade(&mut head.headers, protocol.clone());
     }
-    let sticky = rule.affinity.as_deref().filter(|_| !backend.ignores_affinity && fallback.is_none());
+    let sticky = if backend.ignores_affinity || fallback.is_some() { None } else { rule.affinity.as_deref() };
     let cookie = sticky.map(|it| (it, affinity::attributes(it, &head.headers, facts.forwarded.is_secure)));
     let known_id = preferred.as_ref().map(|endpoint| endpoint.id);
     let mut forward = Forward {
@@ -230,9 +240,9 @@ async fn serve<'r>(
         preferred,
         body_limit: effects.body_limit.unwrap_or(u64::MAX),
         mirrors: std::mem::take(&mut effects.mirrors),
-        ..Forward::new(&asking.client.context, pool, asking.timeouts, &rule.handling.settings, record.began)
+        ..Forward::new(&routed.client.context, pool, routed.timeouts, &rule.handling.settings, record.began)
     };
-    let Forwarded { response, endpoint } = forward.send(head, payload, &mut record.endpoint).await?;
+    let BackendResponse { response, endpoint } = forward.send(head, payload, &mut record.endpoint).await?;
     let mut response = response.map(Content::Backend);
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         let (_, connection) =
@@ -241,7 +251,8 @@ async fn serve<'r>(
     } else {
         headers::remove_hop_by_hop_of_response(response.headers_mut());
     }
-    if let Some((affinity, attributes)) = cookie.filter(|_| known_id != Some(endpoint.id))
+    if let Some((affinity, attributes)) = cookie
+        && known_id != Some(endpoint.id)
         && let Some(cookie) = affinity::set_cookie(affinity, endpoint.id, &attributes)
     {
         response.headers_mut().append(header::SET_COOKIE, cookie);
@@ -261,7 +272,7 @@ fn check_form(head: &Parts) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// The host in the request's line counts before that in a header (RFC 9112, 3.2.2).
+/// The host in the request line takes precedence over the `Host` header (RFC 9112, 3.2.2).
 fn host_of(head: &Parts) -> Option<HeaderValue> {
     if let Some(authority) = head.uri.authority() {
         return HeaderValue::try_from(authority.as_str()).ok();
@@ -300,7 +311,7 @@ fn listener<'r>(router: &'r Router, client: &Client, hostname: &str) -> Result<&
     if is_same { Ok(listener) } else { Err(StatusCode::MISDIRECTED_REQUEST.into()) }
 }
 
-/// Makes the head that of a request to a backend.
+/// Prepares the head for a backend: removes the hop-by-hop headers, adds the forwarding headers, and normalizes the target.
 fn prepare(head: &mut Parts, facts: &Facts<'_>, rule: &Rule, client: &Client) -> Option<()> {
     headers::remove_hop_by_hop(&mut head.headers);
     if head.version == Version::HTTP_2 {
@@ -336,11 +347,11 @@ fn choose<'r>(rule: &'r Rule, head: &Parts) -> Result<(&'r Backend, Option<Arc<E
     Ok((backend, None))
 }
 
-fn choice(balance: &Balance, facts: &Facts<'_>) -> Choice {
+fn choice(balance: &Balance, facts: &Facts<'_>) -> EndpointChoice {
     match balance {
-        Balance::RoundRobin => Choice::RoundRobin,
-        Balance::LeastLatency => Choice::LeastLatency,
-        Balance::Hash { key, subset } => Choice::Hash { key: xxh3_64(&key.bytes(facts)), subset: *subset as usize },
+        Balance::RoundRobin => EndpointChoice::RoundRobin,
+        Balance::LeastLatency => EndpointChoice::LeastLatency,
+        Balance::Hash { key, subset } => EndpointChoice::Hash { key: xxh3_64(&key.bytes(facts)), subset: *subset as usize },
     }
 }
 
@@ -350,8 +361,8 @@ fn join_upgraded(record: &mut Record, from_client: OnUpgrade, to_backend: OnUpgr
     record.client.context.tasks.spawn(async move {
         let _running = running;
         let Ok((client, backend)) = tokio::try_join!(from_client, to_backend) else { return };
-        // The connection's own place was given back when it stopped speaking HTTP.
-        let _place = context.free_connections.acquire().await;
+        // The connection's own permit was released when it stopped speaking HTTP.
+        let _permit = context.free_connections.acquire().await;
         context.metrics.connections.inc();
         drop(relay(TokioIo::new(client), TokioIo::new(backend), &endpoint).await);
         context.metrics.connections.dec();

@@ -3,7 +3,7 @@
 use std::{error::Error, io, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
 use http::{
-    HeaderMap, Request, Response, StatusCode, Version,
+    HeaderMap, HeaderValue, Request, Response, StatusCode, Version,
     header::{CONTENT_LENGTH, CONTENT_TYPE, UPGRADE},
     request::Parts,
 };
@@ -16,21 +16,21 @@ use tokio::{
 use trireme_gateway_rules::table::{Handling, Retry, Timeouts};
 
 use super::{
-    context::{BoxedBody, Context},
+    context::{BoxedBody, ProxyContext},
     download::Download,
     mirror::Mirror,
     refusal::Refusal,
     upload::{Buffering, MirrorChunk, Payload, Progress, SharedProgress, Upload, empty},
 };
-use crate::upstream::{Choice, Endpoint, Pool, SendError, for_pool};
+use crate::upstream::{Endpoint, EndpointChoice, Pool, SendError, for_pool};
 
 /// For a body that is buffered only so that it can be sent again.
 const DEFAULT_MEMORY_BYTES: u64 = 64 * 1024;
 
 pub struct Forward<'a> {
-    pub context: &'a Context,
+    pub context: &'a ProxyContext,
     pub pool: &'a Pool,
-    pub choice: Choice,
+    pub choice: EndpointChoice,
     /// The one that the client's cookie names.
     pub preferred: Option<Arc<Endpoint>>,
     pub timeouts: &'a Timeouts,
@@ -41,7 +41,7 @@ pub struct Forward<'a> {
     pub began: Instant,
 }
 
-pub struct Forwarded {
+pub struct BackendResponse {
     pub response: Response<Download>,
     pub endpoint: Arc<Endpoint>,
 }
@@ -50,13 +50,13 @@ pub struct Forwarded {
 type Attempt = (Request<BoxedBody>, Option<SharedProgress>);
 
 /// How an attempt has failed.
-struct Failure {
+struct FailedAttempt {
     /// What the client gets unless another attempt succeeds.
-    outcome: Result<Forwarded, Refusal>,
-    next: Next,
+    outcome: Result<BackendResponse, Refusal>,
+    next: NextAttempt,
 }
 
-enum Next {
+enum NextAttempt {
     Stop,
     /// The endpoint has only closed an idle connection.
     SameEndpoint(Option<Box<Attempt>>),
@@ -64,13 +64,32 @@ enum Next {
     OtherEndpoint(Option<Box<Attempt>>),
 }
 
+impl NextAttempt {
+    /// `is_stale` says that the error came from a reused connection, and `is_allowed` that the route retries such an error.
+    fn after_error(endpoint: &Endpoint, is_stale: bool, is_allowed: bool, unsent: Option<Box<Attempt>>) -> Self {
+        if is_stale && !endpoint.lost.is_cancelled() {
+            Self::SameEndpoint(unsent)
+        } else if is_allowed {
+            Self::OtherEndpoint(unsent)
+        } else {
+            Self::Stop
+        }
+    }
+}
+
 impl<'a> Forward<'a> {
-    /// For the gateway's own requests, and as the start for those of clients.
-    pub fn new(context: &'a Context, pool: &'a Pool, timeouts: &'a Timeouts, handling: &'a Handling, began: Instant) -> Self {
+    /// For the gateway's own requests, and as the base for the requests of clients.
+    pub fn new(
+        context: &'a ProxyContext,
+        pool: &'a Pool,
+        timeouts: &'a Timeouts,
+        handling: &'a Handling,
+        began: Instant,
+    ) -> Self {
         Forward {
             context,
             pool,
-            choice: Choice::RoundRobin,
+            choice: EndpointChoice::RoundRobin,
             preferred: None,
             timeouts,
             handling,
@@ -80,13 +99,17 @@ impl<'a> Forward<'a> {
         }
     }
 
-    /// `last_endpoint` follows the attempts, for the access log.
+    /// Sends the request, and repeats it as the route's [`Retry`] allows. `last_endpoint` follows the attempts, for the access log.
+    ///
+    /// A request is sent again only if the endpoint has not seen it, or if its method may be repeated and its whole body is
+    /// buffered. If the first attempt fails because a reused connection was closed, the same endpoint gets the request on a new
+    /// connection, and that does not count as an attempt. If no attempt succeeds, the client gets the outcome of the last one.
     pub async fn send(
         &mut self,
         mut head: Parts,
         payload: &mut Payload,
         last_endpoint: &mut Option<SocketAddr>,
-    ) -> Result<Forwarded, Refusal> {
+    ) -> Result<BackendResponse, Refusal> {
         if !payload.is_empty() {
             Box::pin(self.prepare_body(&mut head, payload)).await?;
         }
@@ -107,11 +130,7 @@ impl<'a> Forward<'a> {
         let mut may_reuse = true;
         let mut attempts = 0;
         loop {
-            // An endpoint that has answered with an error may get the request again if there is no other.
-            let another = || self.pool.choose(self.choice, &tried);
-            let again =
-                || outcome.as_ref().filter(|_| is_about_responses(retry)).and_then(|_| self.pool.choose(self.choice, &[]));
-            let Some(endpoint) = self.preferred.take().or_else(another).or_else(again) else { break };
+            let Some(endpoint) = self.next_endpoint(&tried, outcome.is_some()) else { break };
             drop(outcome.take());
             *last_endpoint = Some(endpoint.address);
             let failure = match self.try_endpoint(&endpoint, attempt, may_reuse).await {
@@ -120,11 +139,11 @@ impl<'a> Forward<'a> {
             };
             outcome = Some(failure.outcome);
             let unsent = match failure.next {
-                Next::SameEndpoint(unsent) if may_reuse => {
+                NextAttempt::SameEndpoint(unsent) if may_reuse => {
                     self.preferred = Some(endpoint);
                     unsent
                 }
-                Next::OtherEndpoint(unsent) | Next::SameEndpoint(unsent) if self.may_try_again(attempts + 1) => {
+                NextAttempt::OtherEndpoint(unsent) | NextAttempt::SameEndpoint(unsent) if self.may_try_again(attempts + 1) => {
                     attempts += 1;
                     tried.push(endpoint.address);
                     unsent
@@ -145,6 +164,14 @@ impl<'a> Forward<'a> {
         outcome.unwrap_or_else(|| Err(Refusal::because(StatusCode::SERVICE_UNAVAILABLE, "the Service has no ready endpoint")))
     }
 
+    fn next_endpoint(&mut self, tried: &[SocketAddr], has_failed: bool) -> Option<Arc<Endpoint>> {
+        if let Some(endpoint) = self.preferred.take().or_else(|| self.pool.choose(self.choice, tried)) {
+            return Some(endpoint);
+        }
+        // An endpoint that has returned an error may get the request again if there is no other.
+        if has_failed && retries_delivered_requests(&self.handling.retry) { self.pool.choose(self.choice, &[]) } else { None }
+    }
+
     /// Buffers the body if that is needed, and gives the head its length.
     async fn prepare_body(&self, head: &mut Parts, payload: &mut Payload) -> Result<(), Refusal> {
         let size = payload.size_hint();
@@ -154,7 +181,7 @@ impl<'a> Forward<'a> {
         let retry = &self.handling.retry;
         // Servers in the style of WSGI take a body in chunks for an empty one.
         let lacks_length = size.exact().is_none() && self.handling.buffer_bytes.is_some() && !self.pool.is_http2;
-        let is_repeated = is_about_responses(retry) && may_repeat(retry, head) && size.exact().is_some();
+        let is_repeated = retries_delivered_requests(retry) && may_repeat(retry, head) && size.exact().is_some();
         let fits = size.lower() <= self.context.limits.buffered_body_bytes;
         if (lacks_length || is_repeated) && fits && !is_stream(&head.headers) && !self.pool.is_empty() {
             let buffering = Buffering {
@@ -164,7 +191,9 @@ impl<'a> Forward<'a> {
             };
             payload.buffer(&buffering, self.context).await?;
         }
-        if let Some(bytes) = payload.size_hint().exact().filter(|_| payload.is_whole()) {
+        if payload.is_whole()
+            && let Some(bytes) = payload.size_hint().exact()
+        {
             head.headers.insert(CONTENT_LENGTH, bytes.into());
         }
         Ok(())
@@ -186,52 +215,56 @@ impl<'a> Forward<'a> {
         (Request::from_parts(head, upload.boxed_unsync()), Some(progress))
     }
 
-    async fn try_endpoint(&self, endpoint: &Arc<Endpoint>, attempt: Attempt, may_reuse: bool) -> Result<Forwarded, Box<Failure>> {
+    async fn try_endpoint(
+        &self,
+        endpoint: &Arc<Endpoint>,
+        attempt: Attempt,
+        may_reuse: bool,
+    ) -> Result<BackendResponse, Box<FailedAttempt>> {
         let (request, progress) = attempt;
         let retry = &self.handling.retry;
         let began = Instant::now();
         let deadline = after(self.began, self.timeouts.request).into_iter().chain(after(began, self.timeouts.attempt)).min();
         let sending = endpoint.send(request, Duration::from_millis(self.timeouts.connect), may_reuse);
         let sent = self.in_time(sending, began, deadline, progress.as_deref()).await;
-        if self.choice == Choice::LeastLatency {
+        if self.choice == EndpointChoice::LeastLatency {
             endpoint.note_latency(began.elapsed());
         }
-        let after_error = |is_stale: bool, is_allowed: bool, unsent: Option<Box<Attempt>>| match unsent {
-            unsent if is_stale && !endpoint.lost.is_cancelled() => Next::SameEndpoint(unsent),
-            unsent if is_allowed => Next::OtherEndpoint(unsent),
-            _ => Next::Stop,
-        };
+
         let (outcome, next) = match sent {
             Some(Ok((response, connection_guard))) => {
                 let pause_limit = self.timeouts.read.map(Duration::from_millis);
                 let response = response.map(|body| Download {
                     body,
-                    _lease: connection_guard,
+                    _connection_guard: connection_guard,
                     pause_limit,
                     deadline,
                     upload: progress,
                     timer: None,
                 });
-                let forwarded = Forwarded { response, endpoint: endpoint.clone() };
+                let forwarded = BackendResponse { response, endpoint: endpoint.clone() };
                 if !retry.after_codes.contains(&forwarded.response.status().as_u16()) {
                     return Ok(forwarded);
                 }
-                (Ok(forwarded), Next::OtherEndpoint(None))
+                (Ok(forwarded), NextAttempt::OtherEndpoint(None))
             }
             Some(Err(SendError::Unsent { request, cause, is_stale })) => {
                 let is_allowed = retry.after_errors || (retry.after_timeouts && cause.kind() == io::ErrorKind::TimedOut);
-                (Err(gateway_failure(&cause)), after_error(is_stale, is_allowed, Some(Box::new((*request, progress)))))
+                (
+                    Err(gateway_failure(&cause)),
+                    NextAttempt::after_error(endpoint, is_stale, is_allowed, Some(Box::new((*request, progress)))),
+                )
             }
             Some(Err(SendError::Failed { cause, is_stale })) => match progress.and_then(|progress| progress.lock().refusal()) {
-                Some(refusal) => (Err(refusal), Next::Stop),
-                None => (Err(gateway_failure(&cause)), after_error(is_stale, retry.after_errors, None)),
+                Some(refusal) => (Err(refusal), NextAttempt::Stop),
+                None => (Err(gateway_failure(&cause)), NextAttempt::after_error(endpoint, is_stale, retry.after_errors, None)),
             },
             None => {
                 let refusal = Refusal::because(StatusCode::GATEWAY_TIMEOUT, "the request or its response took too long");
-                (Err(refusal), after_error(false, retry.after_timeouts, None))
+                (Err(refusal), NextAttempt::after_error(endpoint, false, retry.after_timeouts, None))
             }
         };
-        Err(Box::new(Failure { outcome, next }))
+        Err(Box::new(FailedAttempt { outcome, next }))
     }
 
     fn may_try_again(&self, attempts: u32) -> bool {
@@ -277,15 +310,15 @@ fn may_repeat(retry: &Retry, head: &Parts) -> bool {
 }
 
 /// Whether the route asks to repeat requests that an endpoint has got.
-fn is_about_responses(retry: &Retry) -> bool {
+fn retries_delivered_requests(retry: &Retry) -> bool {
     retry.after_timeouts || !retry.after_codes.is_empty()
 }
 
 /// Its sender waits for a part of the response before it ends the body.
 fn is_stream(headers: &HeaderMap) -> bool {
-    let is_grpc =
-        |media_type: &[u8]| media_type.starts_with(b"application/grpc") && !media_type.starts_with(b"application/grpc-web");
-    headers.contains_key(UPGRADE) || headers.get(CONTENT_TYPE).is_some_and(|value| is_grpc(value.as_bytes()))
+    let media_type = headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes).unwrap_or_default();
+    let is_grpc = media_type.starts_with(b"application/grpc") && !media_type.starts_with(b"application/grpc-web");
+    headers.contains_key(UPGRADE) || is_grpc
 }
 
 fn after(start: Instant, milliseconds: Option<u64>) -> Option<Instant> {

@@ -27,7 +27,7 @@ pub fn is_accepted(request: &HeaderMap) -> bool {
     })
 }
 
-/// The conditions are those of nginx.
+/// The conditions are the same as in nginx.
 pub fn compress(mut response: Response<Content>, settings: &Compression, is_accepted: bool) -> Response<Content> {
     let headers = response.headers();
     let media_type = items(headers, &CONTENT_TYPE, ';').next().unwrap_or_default();

@@ -13,10 +13,10 @@ use http_body_util::{BodyExt, StreamBody};
 use tokio::{sync::mpsc, time::timeout};
 
 use super::{
-    context::{BoxedBody, Context},
+    context::{BoxedBody, ProxyContext},
     upload::{MirrorChunk, Payload, empty},
 };
-use crate::upstream::{Choice, Pool, for_pool};
+use crate::upstream::{EndpointChoice, Pool, for_pool};
 
 /// How many chunks of a body may wait for a mirror.
 const WAITING_CHUNKS: usize = 16;
@@ -32,7 +32,7 @@ pub struct Mirror {
 
 impl Mirror {
     /// Returns where the chunks of the body must go, unless the mirror can read them itself.
-    pub fn send(self, context: &Context, head: &Parts, payload: &mut Payload) -> Option<mpsc::Sender<MirrorChunk>> {
+    pub fn send(self, context: &ProxyContext, head: &Parts, payload: &mut Payload) -> Option<mpsc::Sender<MirrorChunk>> {
         let permit = context.free_mirrors.clone().try_acquire_owned().ok()?;
         let mut head = head.clone();
         head.uri = self.uri.unwrap_or(head.uri);
@@ -55,8 +55,8 @@ impl Mirror {
         let request = Request::from_parts(for_pool(head, &pool, has_body).ok()?, body);
         tokio::spawn(timeout(TIMEOUT, async move {
             let _permit = permit;
-            let endpoint = pool.look_up().await.ok().and_then(|()| pool.choose(Choice::RoundRobin, &[]))?;
-            let (mut response, _lease) = endpoint.send(request, TIMEOUT, true).await.ok()?;
+            let endpoint = pool.look_up().await.ok().and_then(|()| pool.choose(EndpointChoice::RoundRobin, &[]))?;
+            let (mut response, _connection_guard) = endpoint.send(request, TIMEOUT, true).await.ok()?;
             while let Some(Ok(_)) = response.frame().await {}
             Some(())
         }));

@@ -6,8 +6,8 @@
 //! | `privileges.rs` | how it gives up root |
 //! | `server.rs`, `sockets.rs` | the ports |
 //! | `connection.rs`, `proxy_protocol.rs`, `request_line.rs` | TLS, and the limits of a client's connection |
-//! | `exchange.rs`, `steps.rs`, `forward.rs` | one request: its route, its filters, and its way to an endpoint |
-//! | `auth_request.rs`, `external_auth.rs`, `client_check.rs` | the filters that authenticate clients |
+//! | `exchange.rs`, `filter_chain.rs`, `forward.rs` | one request: its route, its filters, and its way to an endpoint |
+//! | `auth_request.rs`, `external_auth/`, `client_check.rs` | the filters that authenticate clients |
 //! | `upload.rs`, `spool.rs`, `mirror.rs` | the body of a request, and copies of it |
 //! | `effects.rs`, `download.rs`, `error_pages.rs`, `gzip.rs`, `throttle.rs` | the response |
 //! | `streams.rs` | connections that are passed on as they are |
@@ -22,6 +22,7 @@ mod effects;
 mod error_pages;
 mod exchange;
 mod external_auth;
+mod filter_chain;
 mod forward;
 mod gzip;
 mod mirror;
@@ -34,7 +35,6 @@ mod request_line;
 mod server;
 mod sockets;
 mod spool;
-mod steps;
 mod streams;
 mod throttle;
 mod upload;

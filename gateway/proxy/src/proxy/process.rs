@@ -75,7 +75,7 @@ async fn follow_commands(server: &mut Server, dir: &Path, id: &str) {
     tokio::spawn(read_commands(sender));
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut state = ProxyPhase::TakingOver;
+    let mut phase = ProxyPhase::TakingOver;
     loop {
         tokio::select! {
             Some(command) = commands.recv() => respond(server, command).await,
@@ -84,8 +84,8 @@ async fn follow_commands(server: &mut Server, dir: &Path, id: &str) {
                 if !env::current_dir().is_ok_and(|current| current == dir) {
                     return;
                 }
-                let Some(next) = next_state(state, server, &current_proxy_file(Path::new(DIR)), id) else { return };
-                state = next;
+                let Some(next) = next_phase(phase, server, &current_proxy_file(Path::new(DIR)), id) else { return };
+                phase = next;
                 server.maintain();
             }
         }
@@ -111,11 +111,11 @@ async fn read_commands(commands: mpsc::Sender<Command>) {
 }
 
 /// `None` when the process is to end.
-fn next_state(state: ProxyPhase, server: &mut Server, file: &Path, id: &str) -> Option<ProxyPhase> {
-    match (state, fs::read(file)) {
+fn next_phase(phase: ProxyPhase, server: &mut Server, file: &Path, id: &str) -> Option<ProxyPhase> {
+    match (phase, fs::read(file)) {
         (ProxyPhase::TakingOver, _) => match write_unsynced(file, id.as_bytes()) {
             Ok(()) => Some(ProxyPhase::Current),
-            Err(error) => (error.kind() != io::ErrorKind::NotFound).then_some(state),
+            Err(error) => (error.kind() != io::ErrorKind::NotFound).then_some(phase),
         },
         (_, Err(error)) if error.kind() == io::ErrorKind::NotFound => None,
         (ProxyPhase::Current, Ok(current)) if current != id.as_bytes() => {
@@ -123,7 +123,7 @@ fn next_state(state: ProxyPhase, server: &mut Server, file: &Path, id: &str) -> 
             server.drain();
             Some(ProxyPhase::Draining)
         }
-        (ProxyPhase::Current, _) => Some(state),
-        (ProxyPhase::Draining, _) => server.has_connections().then_some(state),
+        (ProxyPhase::Current, _) => Some(phase),
+        (ProxyPhase::Draining, _) => server.has_connections().then_some(phase),
     }
 }

@@ -13,8 +13,6 @@ const FIXED_BYTES: usize = 16;
 
 /// The client's address, and the port that it has connected to. `None` for a connection of the proxy itself, such as a health check.
 pub async fn read(stream: &mut TcpStream) -> io::Result<Option<(IpAddr, u16)>> {
-    let invalid =
-        || io::Error::new(io::ErrorKind::InvalidData, "the connection does not start with a header of the PROXY protocol");
     let mut header = Vec::new();
     read_more(stream, &mut header, SHORTEST_BYTES).await?;
     if header.starts_with(v2::PROTOCOL_PREFIX) {
@@ -40,7 +38,10 @@ pub async fn read(stream: &mut TcpStream) -> io::Result<Option<(IpAddr, u16)>> {
             (v2::Command::Proxy, v2::Addresses::IPv6(it)) => Some((it.source_address.to_canonical(), it.destination_port)),
             _ => None,
         },
-        HeaderResult::V1(Err(_)) | HeaderResult::V2(Err(_)) => return Err(invalid()),
+        HeaderResult::V1(Err(_)) | HeaderResult::V2(Err(_)) => {
+            let message = "the connection does not start with a header of the PROXY protocol";
+            return Err(io::Error::new(io::ErrorKind::InvalidData, message));
+        }
     })
 }
 

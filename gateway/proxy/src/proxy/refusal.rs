@@ -7,7 +7,7 @@ use http::{HeaderName, HeaderValue, StatusCode, header::LOCATION};
 pub struct Refusal {
     pub status: StatusCode,
     pub headers: Vec<(HeaderName, HeaderValue)>,
-    /// That of an authentication server, in place of the gateway's own line.
+    /// The body from an authentication server, in place of the gateway's own line.
     pub body: Option<Bytes>,
     /// For the access log. Clients are not told about the cluster.
     pub cause: Option<String>,

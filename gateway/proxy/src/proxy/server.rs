@@ -12,7 +12,7 @@ use trireme_primitives::clock::Clock;
 
 use super::{
     access_log::AccessLog,
-    context::{Context, Limits},
+    context::{Limits, ProxyContext},
     exchange,
     sockets::{Reserved, Sockets},
 };
@@ -23,7 +23,7 @@ const RUNNING_MIRRORS: usize = 1000;
 const CLEAN_UP_INTERVAL: Duration = Duration::from_secs(5);
 
 pub struct Server {
-    context: Arc<Context>,
+    context: Arc<ProxyContext>,
     tables: Tables,
     sockets: Sockets,
     last_clean_up: Instant,
@@ -36,7 +36,7 @@ impl Server {
     /// If the log's thread cannot be started.
     pub fn new(dir: &Path, limits: Limits, clock: Arc<dyn Clock>) -> io::Result<Server> {
         let mut tables = Tables::default();
-        let context = Context {
+        let context = ProxyContext {
             limits,
             router: Default::default(),
             route_own: exchange::respond_to_own,

@@ -13,13 +13,13 @@ use tokio::{net::TcpListener, time::sleep};
 use tokio_util::task::AbortOnDropHandle;
 use trireme_gateway_rules::table::{Item, Port};
 
-use super::{connection, context::Context};
+use super::{connection, context::ProxyContext};
 use crate::{messages::Update, routes::Router};
 
 /// The kernel lowers it to `net.core.somaxconn`.
 const BACKLOG: i32 = 65_535;
 /// After `accept` has failed, which it does while there are no descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
 pub struct Sockets {
@@ -49,7 +49,7 @@ impl Reserved {
 
 impl Sockets {
     /// Opens and closes sockets. Returns what could not be opened, and why.
-    pub fn update(&mut self, context: &Arc<Context>, router: &Router, addresses: &[IpAddr]) -> Vec<String> {
+    pub fn update(&mut self, context: &Arc<ProxyContext>, router: &Router, addresses: &[IpAddr]) -> Vec<String> {
         let mut wanted = BTreeMap::new();
         for port in router.ports.values().map(|listener| &listener.port) {
             wanted.extend(addresses_of(port, addresses).map(|address| ((address, port.internal), port)));
@@ -100,13 +100,13 @@ fn listen(socket: Socket) -> io::Result<TcpListener> {
     TcpListener::from_std(socket.into())
 }
 
-async fn accept(context: Arc<Context>, socket: TcpListener, internal_port: u16) {
+async fn accept(context: Arc<ProxyContext>, socket: TcpListener, internal_port: u16) {
     loop {
         let Ok((stream, address)) = socket.accept().await else {
-            sleep(ACCEPT_PAUSE).await;
+            sleep(ACCEPT_RETRY_DELAY).await;
             continue;
         };
-        let Ok(place) = context.free_connections.clone().acquire_owned().await else { return };
+        let Ok(permit) = context.free_connections.clone().acquire_owned().await else { return };
         let Some(listener) = context.router().ports.get(&internal_port).cloned() else { continue };
         let address = SocketAddr::new(address.ip().to_canonical(), address.port());
         let own = context.clone();
@@ -116,7 +116,7 @@ async fn accept(context: Arc<Context>, socket: TcpListener, internal_port: u16) 
                 tracing::debug!(%address, %error, "a connection has ended before its first request");
             }
             own.metrics.connections.dec();
-            drop(place);
+            drop(permit);
         });
     }
 }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::{Stream, stream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::context::Context;
+use super::context::ProxyContext;
 
 const CHUNK_BYTES: u64 = 64 * 1024;
 
@@ -51,7 +51,7 @@ impl Spool {
     }
 
     /// Keeps at most `memory_bytes` in memory.
-    pub async fn append(&mut self, data: &[u8], memory_bytes: u64, context: &Context) -> io::Result<()> {
+    pub async fn append(&mut self, data: &[u8], memory_bytes: u64, context: &ProxyContext) -> io::Result<()> {
         self.tail.extend_from_slice(data);
         if self.tail.len() as u64 <= memory_bytes && self.memory.grow(&context.free_buffer_memory, data.len()) {
             return Ok(());
@@ -78,14 +78,14 @@ impl Spool {
     /// Each reader starts at the beginning.
     pub fn read(self: Arc<Self>) -> impl Stream<Item = io::Result<Bytes>> {
         stream::try_unfold((self, 0), |(spool, offset)| async move {
-            let chunk = match spool.file.clone().filter(|_| offset < spool.file_bytes) {
-                Some(file) => {
+            let chunk = match spool.file.clone() {
+                Some(file) if offset < spool.file_bytes => {
                     let mut chunk = vec![0; CHUNK_BYTES.min(spool.file_bytes - offset) as usize];
                     let reading = trireme_system::spawn_blocking(move || file.read_exact_at(&mut chunk, offset).map(|()| chunk));
                     reading.await.map_err(io::Error::other)??
                 }
-                None if offset < spool.bytes() => spool.tail.clone(),
-                None => return Ok(None),
+                _ if offset < spool.bytes() => spool.tail.clone(),
+                _ => return Ok(None),
             };
             let next = offset + chunk.len() as u64;
             Ok(Some((Bytes::from(chunk), (spool, next))))

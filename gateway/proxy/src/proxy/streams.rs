@@ -1,4 +1,4 @@
-//! Connections whose bytes are passed on as they are: those of TCPRoutes and TLSRoutes, and WebSockets.
+//! Connections whose bytes are passed on as they are: TCPRoutes, TLSRoutes and WebSockets.
 
 use std::{io, net::IpAddr, sync::Arc, time::Duration};
 
@@ -7,10 +7,10 @@ use tokio::{
     time::Instant,
 };
 
-use super::{access_log::Line, context::Context};
+use super::{access_log::Line, context::ProxyContext};
 use crate::{
     routes::{Listener, Rule},
-    upstream::{Choice, Endpoint, Stream},
+    upstream::{Endpoint, EndpointChoice, Stream},
 };
 
 /// Each direction ends by itself. Returns how many bytes the client has got.
@@ -24,7 +24,7 @@ pub async fn relay(
 }
 
 pub struct Passage<'a> {
-    pub context: &'a Context,
+    pub context: &'a ProxyContext,
     pub listener: &'a Listener,
     pub address: IpAddr,
     pub server_name: &'a str,
@@ -65,7 +65,7 @@ impl Passage<'_> {
 
     async fn connect(&self, rule: Option<&Rule>) -> io::Result<(Arc<Endpoint>, Stream)> {
         let rule = rule.ok_or_else(|| io::Error::other("there is no route"))?;
-        if !rule.steps.iter().all(|step| step.admits_connection(self.address)) {
+        if !rule.filters.iter().all(|filter| filter.admits_connection(self.address)) {
             return Err(io::Error::other("the route does not admit this client"));
         }
         let pool = rule.choose_backend().and_then(|backend| backend.pool.as_ref().ok());
@@ -74,7 +74,9 @@ impl Passage<'_> {
         let attempts = rule.handling.settings.retry.attempts as usize;
         let mut failed = Vec::new();
         let mut failure = io::Error::other("the Service has no ready endpoint");
-        while let Some(endpoint) = pool.choose(Choice::RoundRobin, &failed).filter(|_| failed.len() < attempts) {
+        while let Some(endpoint) = pool.choose(EndpointChoice::RoundRobin, &failed)
+            && failed.len() < attempts
+        {
             match endpoint.connect(Duration::from_millis(rule.handling.timeouts.connect), None).await {
                 Ok(stream) => return Ok((endpoint, stream)),
                 Err(error) => failure = error,

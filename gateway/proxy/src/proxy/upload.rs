@@ -22,7 +22,7 @@ use tokio::{
 };
 
 use super::{
-    context::{BoxedBody, Context, Counts},
+    context::{BoxedBody, Counts, ProxyContext},
     refusal::Refusal,
     spool::Spool,
 };
@@ -144,7 +144,7 @@ impl Payload {
     }
 
     /// Reads the body, up to the limit for buffered ones. Its trailers are dropped, as in nginx.
-    pub async fn buffer(&mut self, buffering: &Buffering, context: &Context) -> Result<(), Refusal> {
+    pub async fn buffer(&mut self, buffering: &Buffering, context: &ProxyContext) -> Result<(), Refusal> {
         let (Some(rest), None) = (&mut self.rest, &self.buffered) else { return Ok(()) };
         let mut spool = Spool::default();
         while spool.bytes() <= context.limits.buffered_body_bytes {

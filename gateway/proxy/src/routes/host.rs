@@ -30,7 +30,7 @@ struct Index {
 impl Host {
     pub fn new(host: &table::Host, shared: &mut Shared) -> Host {
         let rules: Box<[Rule]> = host.rules.iter().filter_map(|rule| Rule::new(rule, shared)).collect();
-        let index = (rules.len() > UNINDEXED_RULES).then(|| Box::new(Index::of(&rules)));
+        let index = (rules.len() > UNINDEXED_RULES).then(|| Box::new(Index::new(&rules)));
         Host { wildcard: host.wildcard, holder: host.holder.as_deref().map(Box::from), rules, index }
     }
 
@@ -38,7 +38,7 @@ impl Host {
         self.rules.first()
     }
 
-    /// `key` is that of the request's path. With a `namespace`, only its rules count.
+    /// `key` is the [key](path::key) of the request's path. With a `namespace`, only its rules count.
     pub fn find(&self, request: &Parts, key: &str, namespace: Option<&str>) -> Option<&Rule> {
         let is_allowed = |rule: &Rule| namespace.is_none_or(|namespace| namespace == rule.source.source.namespace);
         let matches = |rule: &Rule| has_path(rule, key) && is_allowed(rule) && rule.has_conditions_of(request);
@@ -55,7 +55,7 @@ impl Host {
 }
 
 impl Index {
-    fn of(rules: &[Rule]) -> Index {
+    fn new(rules: &[Rule]) -> Index {
         let mut index = Index::default();
         for (position, rule) in rules.iter().enumerate() {
             if let PathMatch::Exact(path) | PathMatch::Prefix(path) = &rule.path {

@@ -41,7 +41,9 @@ impl<T> ByName<T> {
 
     /// The most specific first, each with the number of labels that a wildcard stands for.
     fn matching<'a>(&'a self, name: &str) -> impl Iterator<Item = (&'a T, usize)> {
-        let suffixes = name.match_indices('.').filter(|_| !self.wildcards.is_empty()).map(|(dot, _)| &name[dot..]);
+        // Without wildcards, the name need not be searched for dots.
+        let searched = if self.wildcards.is_empty() { "" } else { name };
+        let suffixes = searched.match_indices('.').map(|(dot, _)| &name[dot..]);
         let wildcards = suffixes.zip(1..).filter_map(|(suffix, labels)| Some((self.wildcards.get(suffix)?, labels)));
         let by_name = |name| self.exact.get(name).map(|value| (value, 0));
         by_name(name).into_iter().chain(wildcards).chain(std::iter::once("").filter_map(by_name))
@@ -93,7 +95,7 @@ impl Router {
 }
 
 /// An item with its host name.
-enum Entry {
+enum CompiledItem {
     Listener(Arc<str>, Arc<Listener>),
     Host { routes: Arc<str>, name: Arc<str>, host: Arc<Host> },
 }
@@ -101,7 +103,7 @@ enum Entry {
 /// Builds routers. Only the shards that have changed are compiled again.
 #[derive(Default)]
 pub struct Tables {
-    shards: BTreeMap<String, Vec<Entry>>,
+    shards: BTreeMap<String, Vec<CompiledItem>>,
     shared: Shared,
     listeners: Listeners,
 }
@@ -146,13 +148,15 @@ impl Tables {
         self.shared.sources.clean_up(|state| state.clients.forget_idle(now));
     }
 
-    fn entry(&mut self, item: &Item) -> Entry {
+    fn entry(&mut self, item: &Item) -> CompiledItem {
         let name = item.hostname().into();
         match item {
-            Item::Host(host) => {
-                Entry::Host { routes: host.routes.as_str().into(), name, host: Arc::new(Host::new(host, &mut self.shared)) }
-            }
-            Item::Listener(listener) => Entry::Listener(name, Arc::new(self.listeners.compile(listener))),
+            Item::Host(host) => CompiledItem::Host {
+                routes: host.routes.as_str().into(),
+                name,
+                host: Arc::new(Host::new(host, &mut self.shared)),
+            },
+            Item::Listener(listener) => CompiledItem::Listener(name, Arc::new(self.listeners.compile(listener))),
         }
     }
 
@@ -160,11 +164,13 @@ impl Tables {
         let mut router = Router::default();
         for entry in self.shards.values().flatten() {
             match entry {
-                Entry::Listener(name, listener) => {
+                CompiledItem::Listener(name, listener) => {
                     router.ports.insert(listener.port.internal, listener.clone());
                     router.listeners.entry(listener.port.internal).or_default().insert(name, listener.clone());
                 }
-                Entry::Host { routes, name, host } => router.hosts.entry(routes.clone()).or_default().insert(name, host.clone()),
+                CompiledItem::Host { routes, name, host } => {
+                    router.hosts.entry(routes.clone()).or_default().insert(name, host.clone())
+                }
             }
         }
         router

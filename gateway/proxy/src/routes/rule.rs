@@ -9,8 +9,8 @@ use trireme_gateway_rules::{
 };
 
 use super::{
+    compiled_filters::{CompiledFilter, Compiler, Text, status},
     sources::{Metrics, SourceState},
-    steps::{CompiledFilter, Compiler, Text, status},
 };
 use crate::{
     filters::{forwarded::HeaderNames, templates::Template},
@@ -26,7 +26,7 @@ pub struct Rule {
     pub path: PathMatch,
     pub regex: Option<Box<PathRegex>>,
     conditions: Box<[Condition]>,
-    pub steps: Box<[CompiledFilter]>,
+    pub filters: Box<[CompiledFilter]>,
     /// See [`Filter::may_protect`].
     pub may_protect: bool,
     /// See [`Compiler::needs_headers`].
@@ -34,7 +34,7 @@ pub struct Rule {
     pub has_error_pages: bool,
     pub is_ingress: bool,
     pub backends: Box<[Backend]>,
-    turns: Sequence,
+    sequence: Sequence,
     pub handling: Arc<Handling>,
     pub affinity: Option<Box<Affinity>>,
     pub variables: Box<[(String, String)]>,
@@ -56,7 +56,7 @@ enum Condition {
 pub struct Backend {
     pub weight: u64,
     pub pool: Result<Arc<Pool>, StatusCode>,
-    pub steps: Box<[CompiledFilter]>,
+    pub filters: Box<[CompiledFilter]>,
     pub balance: Balance,
     pub is_canary: bool,
     pub ignores_affinity: bool,
@@ -115,7 +115,7 @@ impl Rule {
         let mut compiler = Compiler { pools: &mut shared.pools, needs_headers: false };
         Some(Rule {
             backends: rule.backends.iter().map(|backend| Backend::new(backend, &mut compiler)).collect(),
-            steps: compiler.steps(&rule.filters),
+            filters: compiler.filters(&rule.filters),
             needs_headers: compiler.needs_headers,
             may_protect: rule.all_filters().any(Filter::may_protect),
             has_error_pages: rule.filters.iter().any(|filter| matches!(filter, Filter::ErrorPages(_))),
@@ -125,7 +125,7 @@ impl Rule {
             regex,
             conditions: conditions.into(),
             variables: rule.variables.clone(),
-            turns: Sequence::default(),
+            sequence: Sequence::default(),
             handling: shared.handling(rule),
             affinity: rule.affinity.clone().map(Box::new),
         })
@@ -157,9 +157,20 @@ impl Rule {
 
     /// By weight. `None` if there is none, or all have the weight zero.
     pub fn choose_backend(&self) -> Option<&Backend> {
-        let mut rest = self.turns.next_below(self.backends.iter().map(|backend| backend.weight).sum());
-        let chosen = self.backends.iter().find(|backend| rest.checked_sub(backend.weight).map(|after| rest = after).is_none())?;
+        let point = self.sequence.next_below(self.backends.iter().map(|backend| backend.weight).sum());
+        let chosen = self.backend_at(point)?;
         if chosen.is_canary && chosen.has_no_endpoint() { self.backends.first() } else { Some(chosen) }
+    }
+
+    /// Each backend has a range of points that is as long as its weight.
+    fn backend_at(&self, mut point: u64) -> Option<&Backend> {
+        for backend in &self.backends {
+            if point < backend.weight {
+                return Some(backend);
+            }
+            point -= backend.weight;
+        }
+        None
     }
 }
 
@@ -176,7 +187,7 @@ impl Backend {
                 BackendTarget::Upstream(upstream) => Ok(compiler.pools.get(upstream)),
                 BackendTarget::Invalid(code) => Err(status(*code)),
             },
-            steps: compiler.steps(&backend.filters),
+            filters: compiler.filters(&backend.filters),
             balance: balance.unwrap_or(Balance::RoundRobin),
             is_canary: backend.is_canary,
             ignores_affinity: backend.ignores_affinity,

@@ -59,7 +59,9 @@ impl ServerTls {
         let mut config = self.config.clone()?;
         config.cert_resolver = certificates;
         if protocol == Protocol::Https {
-            config.alpn_protocols.extend(self.has_http2.then(|| b"h2".to_vec()));
+            if self.has_http2 {
+                config.alpn_protocols.push(b"h2".to_vec());
+            }
             config.alpn_protocols.extend([b"http/1.1".to_vec(), b"http/1.0".to_vec()]);
         }
         Some(Arc::new(config))

@@ -52,7 +52,7 @@ impl Verifier {
         ClientCertificate::new(self.digest, verdict, chain.first().map(AsRef::as_ref))
     }
 
-    /// The errors are those of OpenSSL.
+    /// The errors have OpenSSL's wording.
     fn check(&self, chain: &PresentedChain<'_>) -> Result<(), &'static str> {
         let verified = chain.verify(&self.roots, Purpose::Client).map_err(|error| match error {
             VerifyError::Expired { .. } => "certificate has expired",

@@ -39,7 +39,7 @@ const MAX_IDLE_CONNECTIONS: usize = 512;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(50);
 /// An endpoint that could not be reached gets no requests for this long, if there are others.
 const FAILURE_PAUSE: Duration = Duration::from_secs(2);
-/// After this time, a latency has about a third of its weight left. It is that of ingress-nginx.
+/// After this time, a latency has about a third of its weight left. ingress-nginx uses the same time.
 const LATENCY_DECAY: Duration = Duration::from_secs(10);
 
 /// What the endpoints of a pool share.
@@ -68,7 +68,7 @@ pub struct Endpoint {
     /// A moving average in seconds, and when it was last updated.
     latency: Mutex<Option<(f64, Instant)>>,
     paused_until: Mutex<Option<Instant>>,
-    /// Its machine does not answer. That ends its connections.
+    /// Cancelled when the endpoint's machine stops responding, which ends the endpoint's connections.
     pub lost: CancellationToken,
 }
 

@@ -23,6 +23,10 @@ fn ranges(list: &str) -> Vec<IpCidr> {
     list.split_whitespace().filter_map(|range| range.parse().ok()).collect()
 }
 
+fn is_among(address: IpAddr, ranges: &[IpCidr]) -> bool {
+    ranges.iter().any(|range| range.contains(address))
+}
+
 /// Where the addresses of a pool come from.
 pub enum Guard {
     /// EndpointSlices, which a tenant cannot write. Pods on the host network have their node's address, though.
@@ -35,15 +39,14 @@ impl Guard {
     /// `protected` is `None` until the agent has sent it.
     pub fn check(&self, address: IpAddr, protected: Option<&Protected>) -> io::Result<()> {
         let address = address.to_canonical();
-        let is_among = |ranges: &[IpCidr]| ranges.iter().any(|range| range.contains(address));
         let is_protected = protected.is_none_or(|protected| {
             protected.nodes.contains(&address)
                 || protected.others.contains(&address)
                 || (protected.has_loopback && address.is_loopback())
         });
         let why = match self {
-            _ if is_protected || is_among(&FORBIDDEN) => "it belongs to a node, a master or a metadata service",
-            Guard::External(allowed) if is_among(&PRIVATE) && !is_among(allowed) => {
+            _ if is_protected || is_among(address, &FORBIDDEN) => "it belongs to a node, a master or a metadata service",
+            Guard::External(allowed) if is_among(address, &PRIVATE) && !is_among(address, allowed) => {
                 "it is private, and not in the allowed-destination-cidrs of the class"
             }
             _ => return Ok(()),
@@ -74,6 +77,6 @@ mod tests {
         let by_default = Guard::External(Vec::new());
         assert!(allows(&by_default, "203.0.113.2") && !allows(&by_default, "10.0.0.2") && !allows(&by_default, "fd12::1"));
         assert!(allows(&everything, "10.0.0.2") && allows(&Guard::Service, "10.0.0.2"));
-        assert!(by_default.check(address("203.0.113.2"), None).is_err());
+        assert_eq!(by_default.check(address("203.0.113.2"), None).unwrap_err().kind(), io::ErrorKind::PermissionDenied);
     }
 }

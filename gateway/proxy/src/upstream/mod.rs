@@ -8,6 +8,6 @@ mod shared_connection;
 mod tls;
 
 pub use endpoint::{ConnectionGuard, Endpoint, MAX_HEADERS, SendError};
-pub use pool::{Choice, Pool, Pools};
+pub use pool::{EndpointChoice, Pool, Pools};
 pub use request::for_pool;
 pub use shared_connection::Stream;

@@ -31,12 +31,12 @@ use crate::messages::Protected;
 const BUFFER_BYTES: u32 = 64 * 1024;
 /// How long the addresses of an external name are used, as in ingress-nginx, and how long a failure to find them is.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
-const LOOKUP_RETRY_PAUSE: Duration = Duration::from_secs(2);
+const LOOKUP_RETRY_DELAY: Duration = Duration::from_secs(2);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How the endpoint for one request is chosen.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub enum Choice {
+pub enum EndpointChoice {
     #[default]
     RoundRobin,
     LeastLatency,
@@ -64,12 +64,15 @@ struct ExternalName {
 }
 
 impl Pool {
-    /// One that has failed a moment ago comes last.
-    pub fn choose(&self, choice: Choice, tried: &[SocketAddr]) -> Option<Arc<Endpoint>> {
+    /// Chooses an endpoint that is not among the `tried` ones.
+    ///
+    /// The preferred endpoints come before the others, except with a hash. An endpoint that could not be reached a moment ago is
+    /// chosen only if no other is left. For the least latency, the next two in round-robin order are compared.
+    pub fn choose(&self, choice: EndpointChoice, tried: &[SocketAddr]) -> Option<Arc<Endpoint>> {
         let groups = self.endpoints.read();
         let cursor = self.cursor.fetch_add(1, Ordering::Relaxed);
         let is_untried = |endpoint: &&Arc<Endpoint>| !tried.contains(&endpoint.address);
-        if let Choice::Hash { key, subset } = choice {
+        if let EndpointChoice::Hash { key, subset } = choice {
             // Rendezvous hashing over all zones: all nodes agree, and a new endpoint takes only its own share of the keys.
             let mut ranked: Vec<&Arc<Endpoint>> = groups.iter().flatten().filter(is_untried).collect();
             ranked.sort_by_cached_key(|it| (it.is_paused(), Reverse(xxh3_64_with_seed(&it.id.to_le_bytes(), key))));
@@ -78,7 +81,9 @@ impl Pool {
         let round_robin = |group| rotated(group, cursor).filter(is_untried);
         let healthy = |group| round_robin(group).filter(|endpoint| !endpoint.is_paused());
         let best = groups.iter().map(Vec::as_slice).find_map(|group| match choice {
-            Choice::LeastLatency => healthy(group).take(2).min_by(|a, b| a.latency_seconds().total_cmp(&b.latency_seconds())),
+            EndpointChoice::LeastLatency => {
+                healthy(group).take(2).min_by(|a, b| a.latency_seconds().total_cmp(&b.latency_seconds()))
+            }
             _ => healthy(group).next(),
         });
         best.or_else(|| groups.iter().map(Vec::as_slice).flat_map(round_robin).next()).cloned()
@@ -93,19 +98,22 @@ impl Pool {
         !self.is_external() && self.endpoints.read().iter().all(Vec::is_empty)
     }
 
+    fn has_preferred_endpoints(&self) -> bool {
+        !self.endpoints.read()[0].is_empty()
+    }
+
     /// Looks an external name up, if that is due. While DNS fails, the last addresses stay in use.
     pub async fn look_up(&self) -> io::Result<()> {
         let Some(name) = &self.name else { return Ok(()) };
-        let is_known = || !self.endpoints.read()[0].is_empty();
         let mut next_lookup = match name.next_lookup.try_lock() {
             Ok(next_lookup) => next_lookup,
-            Err(_) if is_known() => return Ok(()),
+            Err(_) if self.has_preferred_endpoints() => return Ok(()),
             Err(_) => name.next_lookup.lock().await,
         };
         if Instant::now() >= *next_lookup {
             let found = timeout(LOOKUP_TIMEOUT, lookup_host((name.host.as_str(), name.port))).await;
             let found: Vec<SocketAddr> = found.into_iter().flatten().flatten().collect();
-            *next_lookup = Instant::now() + if found.is_empty() { LOOKUP_RETRY_PAUSE } else { LOOKUP_INTERVAL };
+            *next_lookup = Instant::now() + if found.is_empty() { LOOKUP_RETRY_DELAY } else { LOOKUP_INTERVAL };
             if !found.is_empty() {
                 // Many clusters have no route for IPv6.
                 let has_ipv4 = found.iter().any(SocketAddr::is_ipv4);
@@ -113,16 +121,22 @@ impl Pool {
                 self.set(&Backends { near, far, lost: Vec::new() });
             }
         }
-        if is_known() { Ok(()) } else { Err(io::Error::other(format!("the name {} has no address", name.host))) }
+        if self.has_preferred_endpoints() {
+            Ok(())
+        } else {
+            Err(io::Error::other(format!("the name {} has no address", name.host)))
+        }
     }
 
-    /// Whether an external name leads to this port at one of these addresses, or, with `or_any_node`, at that of a node.
+    /// Whether an external name leads to this port at one of these addresses, or, with `or_any_node`, at any node.
     pub fn leads_to(&self, port: u16, addresses: &[IpAddr], or_any_node: bool) -> bool {
         let machine = self.dialer.machine.read();
-        let is_node = |address| or_any_node && machine.protected.as_ref().is_some_and(|known| known.nodes.contains(&address));
-        let is_among =
-            |address: SocketAddr| address.port() == port && (addresses.contains(&address.ip()) || is_node(address.ip()));
-        self.is_external() && self.endpoints.read().iter().flatten().any(|endpoint| is_among(endpoint.address))
+        self.is_external()
+            && self.endpoints.read().iter().flatten().any(|endpoint| {
+                let ip = endpoint.address.ip();
+                let is_node = or_any_node && machine.protected.as_ref().is_some_and(|known| known.nodes.contains(&ip));
+                endpoint.address.port() == port && (addresses.contains(&ip) || is_node)
+            })
     }
 
     pub fn find(&self, id: u64) -> Option<Arc<Endpoint>> {
@@ -189,7 +203,9 @@ impl Pools {
             endpoints: RwLock::default(),
             cursor: AtomicUsize::new(0),
         });
-        if let Some(backends) = self.backends.get(&upstream.service).filter(|_| external.is_none()) {
+        if let Some(backends) = self.backends.get(&upstream.service)
+            && external.is_none()
+        {
             pool.set(backends);
         }
         of_service.push((upstream.clone(), Arc::downgrade(&pool)));
@@ -222,7 +238,9 @@ impl Pools {
             !of_service.is_empty()
         });
         for pool in self.pools.values().flatten().filter_map(|(_, pool)| pool.upgrade()) {
-            pool.endpoints.read().iter().flatten().for_each(|endpoint| endpoint.close_idle_connections());
+            for endpoint in pool.endpoints.read().iter().flatten() {
+                endpoint.close_idle_connections();
+            }
         }
     }
 }

@@ -66,7 +66,7 @@ async fn run(text: &str) -> (usize, usize) {
     (cases.as_object().unwrap().len(), requests)
 }
 
-/// Of several answers, how many have each code and each backend.
+/// Of several responses, how many have each code and each backend.
 fn summary(responses: &[String]) -> String {
     if let [only] = responses {
         return only.clone();

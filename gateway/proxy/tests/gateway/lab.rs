@@ -49,7 +49,7 @@ pub struct Lab {
     objects: Vec<Value>,
     /// By the Service's namespace and name.
     pub backends: BTreeMap<String, Backend>,
-    /// Those of the Secrets with `certificate`, by name.
+    /// The credentials in the Secrets with `certificate`, by name.
     pub credentials: BTreeMap<String, Credentials>,
     /// All that one pass knows of the previous one, as with a new leader.
     pub stored: Vec<Item>,

@@ -71,7 +71,7 @@ impl Pair {
     }
 }
 
-/// Notes each request, and answers with the bytes in its header `X-Reply`, in which `|` stands for a line break.
+/// Notes each request, and responds with the bytes in its header `X-Reply`, in which `|` stands for a line break.
 async fn raw_backend() -> (SocketAddr, Arc<Mutex<Vec<u8>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -104,7 +104,7 @@ async fn reply(mut stream: BufReader<TcpStream>, seen: Arc<Mutex<Vec<u8>>>) -> s
     stream.write_all(second.as_bytes()).await
 }
 
-/// The first line, the sorted headers except those of the proxies, and the body.
+/// The first line, the sorted headers except the proxies' own, and the body.
 fn normalized(message: &[u8]) -> String {
     let text = message.escape_ascii().to_string();
     let (head, body) = text.split_once("\\r\\n\\r\\n").unwrap_or((&text, ""));
@@ -254,7 +254,7 @@ async fn odd_requests_and_responses_fare_as_behind_nginx() {
     assert!(failures.is_empty(), "{}", failures.join("\n\n========\n"));
 }
 
-/// It allows four streams, sends its headers at once, and answers with the size of the upload when that has ended.
+/// It allows four streams, sends its headers at once, and responds with the size of the upload when that has ended.
 async fn grpc_backend() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

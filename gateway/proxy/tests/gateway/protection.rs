@@ -80,7 +80,7 @@ impl Ingress {
     }
 }
 
-/// Returns how many requests a backend has answered.
+/// Returns how many requests a backend has served.
 async fn check(lab: &mut Lab, generated: Vec<Ingress>) -> Result<usize, TestCaseError> {
     let rest = Ingress { path: "/", type_: "Prefix", protection: OPEN, reading: PLAIN };
     let ingresses: Vec<(&str, Ingress)> = ["v1", "v2", "v3"].into_iter().zip(generated).chain([("rest", rest)]).collect();

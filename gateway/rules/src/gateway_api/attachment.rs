@@ -37,7 +37,7 @@ pub fn attach(
     inputs: &Inputs,
 ) -> BTreeSet<ObjectKey> {
     let dropped = (!route.dropped.is_empty()).then(|| fault("UnsupportedValue", route.dropped.join(". ")));
-    let invalid = dropped.clone().filter(|_| route.rules.is_empty());
+    let invalid = if route.rules.is_empty() { dropped.clone() } else { None };
     let current = &object.status()["parents"];
     let mut attached = BTreeSet::new();
     let mut entries = Vec::new();
@@ -59,7 +59,9 @@ pub fn attach(
         let mut conditions = Conditions::new(object, own_entry(current, "parentRef", parent), inputs.now);
         conditions.unless("Accepted", listeners.as_ref().err());
         conditions.unless("ResolvedRefs", route.unresolved.as_ref());
-        conditions.while_there_is("PartiallyInvalid", dropped.as_ref().filter(|_| listeners.is_ok()));
+        if listeners.is_ok() {
+            conditions.while_there_is("PartiallyInvalid", dropped.as_ref());
+        }
         entries.push(json!({ "parentRef": parent, "controllerName": CONTROLLER, "conditions": conditions.finish() }));
     }
     let parents = with_own_entries(current.items(), entries);
@@ -70,19 +72,22 @@ pub fn attach(
 /// The positions of the listeners that take the route.
 fn listeners_for(gateway: &Gateway<'_>, route: &dyn Object, parent: &Value, inputs: &Inputs) -> Result<Vec<usize>, Fault> {
     let mut positions: Vec<usize> = (0..gateway.listeners.len()).collect();
-    let mut keep = |is_kept: &dyn Fn(&Listener<'_>) -> bool, reason: &'static str, message: &str| {
-        positions.retain(|position| is_kept(&gateway.listeners[*position]));
-        if positions.is_empty() { Err(fault(reason, message)) } else { Ok(()) }
-    };
-    let is_named = |listener: &Listener<'_>| {
+    positions.retain(|position| {
+        let listener = &gateway.listeners[*position];
         parent["sectionName"].as_str().is_none_or(|name| name == listener.name)
             && parent["port"].as_u64().is_none_or(|port| port == u64::from(listener.public_port))
-    };
-    keep(&is_named, "NoMatchingParent", "the Gateway has no listener with this name and port")?;
-    let allows = |listener: &Listener<'_>| listener.allows(route, gateway.object, inputs);
-    keep(&allows, "NotAllowedByListeners", "no listener allows routes of this kind from this namespace")?;
-    let has_name = |listener: &Listener<'_>| !hostnames(route, listener).is_empty();
-    keep(&has_name, "NoMatchingListenerHostname", "no listener has one of the route's host names")?;
+    });
+    if positions.is_empty() {
+        return Err(fault("NoMatchingParent", "the Gateway has no listener with this name and port"));
+    }
+    positions.retain(|position| gateway.listeners[*position].allows(route, gateway.object, inputs));
+    if positions.is_empty() {
+        return Err(fault("NotAllowedByListeners", "no listener allows routes of this kind from this namespace"));
+    }
+    positions.retain(|position| !hostnames(route, &gateway.listeners[*position]).is_empty());
+    if positions.is_empty() {
+        return Err(fault("NoMatchingListenerHostname", "no listener has one of the route's host names"));
+    }
     Ok(positions)
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
+use serde_json::json;
 use trireme_controlloop::ObjectKey;
 use trireme_schema::json::Json;
 
@@ -48,7 +48,7 @@ impl<'a> Policies<'a> {
     }
 
     /// `None` if no policy asks for TLS.
-    pub fn of(&self, port: &ServicePort) -> Option<&Result<BackendTls, Fault>> {
+    pub fn tls_for(&self, port: &ServicePort) -> Option<&Result<BackendTls, Fault>> {
         let service = ObjectKey::new(&port.namespace, &port.name);
         let of_port = self.winners.iter().find(|((key, section), _)| *key == service && *section == Some(port.port.as_str()));
         let position = of_port.map(|(_, position)| position).or_else(|| self.winners.get(&(service, None)))?;
@@ -63,15 +63,17 @@ impl<'a> Policies<'a> {
             let ancestors: BTreeSet<&ObjectKey> =
                 policy.targets.iter().filter_map(|(service, _)| gateways.get(service)).flatten().collect();
             let current = &object.status()["ancestors"];
-            let entry = |gateway: &ObjectKey| {
+            let mut own_entries = Vec::new();
+            for gateway in ancestors {
                 let reference =
                     json!({ "group": GROUP, "kind": "Gateway", "namespace": gateway.namespace, "name": gateway.name });
                 let mut conditions = Conditions::new(object, own_entry(current, "ancestorRef", &reference), inputs.now);
                 conditions.unless("Accepted", refusal.as_ref());
                 conditions.unless("ResolvedRefs", policy.unresolved.as_ref());
-                json!({ "ancestorRef": reference, "controllerName": CONTROLLER, "conditions": conditions.finish() })
-            };
-            let mut entries = with_own_entries(current.items(), ancestors.into_iter().map(entry).collect());
+                own_entries
+                    .push(json!({ "ancestorRef": reference, "controllerName": CONTROLLER, "conditions": conditions.finish() }));
+            }
+            let mut entries = with_own_entries(current.items(), own_entries);
             entries.truncate(MAX_ANCESTORS);
             plan.set_status(object.subject(), object.meta(), object.status(), json!({ "ancestors": entries }));
         }
@@ -95,11 +97,13 @@ impl<'a> Policies<'a> {
 
 impl<'a> Policy<'a> {
     fn new(object: &'a dyn Object, inputs: &Inputs) -> Self {
-        let target = |target: &'a Value| {
+        let mut targets = Vec::new();
+        for target in object.spec()["targetRefs"].items() {
             let reference = Reference::new(target, SERVICE, object.namespace());
-            let is_local_service = reference.is(SERVICE) && reference.key.namespace == object.namespace();
-            is_local_service.then(|| (reference.key, target["sectionName"].as_str()))
-        };
+            if reference.is(SERVICE) && reference.key.namespace == object.namespace() {
+                targets.push((reference.key, target["sectionName"].as_str()));
+            }
+        }
         let validation = &object.spec()["validation"];
         let mut unresolved = None;
         let mut ca_bundle = String::new();
@@ -125,7 +129,7 @@ impl<'a> Policy<'a> {
         let alternative_names = names.map(str::to_owned).collect();
         let server_name = validation["hostname"].as_str().map(str::to_owned);
         let tls = trust.map(|trust| BackendTls { server_name, trust, alternative_names, ..BackendTls::default() });
-        Policy { object, targets: object.spec()["targetRefs"].items().iter().filter_map(target).collect(), tls, unresolved }
+        Policy { object, targets, tls, unresolved }
     }
 }
 

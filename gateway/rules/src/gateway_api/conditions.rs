@@ -29,10 +29,10 @@ pub struct Conditions<'a> {
 }
 
 impl<'a> Conditions<'a> {
-    /// `place` is the part of the object's status that has the old ones.
-    pub fn new(object: &dyn Object, place: &'a Value, now: Timestamp) -> Self {
+    /// `old_status` is the part of the object's status that has the old ones.
+    pub fn new(object: &dyn Object, old_status: &'a Value, now: Timestamp) -> Self {
         Conditions {
-            old: place["conditions"].items(),
+            old: old_status["conditions"].items(),
             generation: object.meta().generation.unwrap_or_default(),
             now,
             new: Vec::new(),
@@ -72,12 +72,18 @@ impl<'a> Conditions<'a> {
     }
 }
 
-/// The entries of a route's `parents` or a policy's `ancestors`, with `own` in place of those of this controller. The order
-/// stays, so that two controllers do not change it in turns.
+/// The entries of a route's `parents` or a policy's `ancestors`, with `own` in old_status of this controller's entries. The order
+/// stays, so that two controllers do not keep changing it back and forth.
 pub fn with_own_entries(current: &[Value], own: Vec<Value>) -> Vec<Value> {
     let mut own = own.into_iter();
-    let replaced = |entry: &Value| if entry["controllerName"] == CONTROLLER { own.next() } else { Some(entry.clone()) };
-    let mut entries: Vec<Value> = current.iter().filter_map(replaced).collect();
+    let mut entries = Vec::new();
+    for entry in current {
+        if entry["controllerName"] != CONTROLLER {
+            entries.push(entry.clone());
+        } else if let Some(replacement) = own.next() {
+            entries.push(replacement);
+        }
+    }
     entries.extend(own);
     entries
 }

@@ -73,12 +73,11 @@ fn path_change(change: &Value) -> Result<Option<PathChange>, RuleError> {
 }
 
 fn cors(cors: &Value) -> Filter {
-    let list = |field: &str| cors[field].texts().map(str::to_owned).collect();
     Filter::Cors(Cors {
         origins: cors["allowOrigins"].texts().map(str::to_lowercase).collect(),
-        methods: list("allowMethods"),
-        headers: list("allowHeaders"),
-        exposed_headers: list("exposeHeaders"),
+        methods: cors["allowMethods"].texts().map(str::to_owned).collect(),
+        headers: cors["allowHeaders"].texts().map(str::to_owned).collect(),
+        exposed_headers: cors["exposeHeaders"].texts().map(str::to_owned).collect(),
         allows_credentials: cors["allowCredentials"].flag(),
         max_age_seconds: cors["maxAge"].as_u64().and_then(|seconds| seconds.try_into().ok()).unwrap_or(CORS_MAX_AGE_SECONDS),
         is_like_nginx: false,

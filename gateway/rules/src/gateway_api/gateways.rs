@@ -112,17 +112,30 @@ impl<'a> Gateway<'a> {
             let message = "clients without a valid certificate are let in";
             conditions.set("InsecureFrontendValidationMode", true, "ConfigurationChanged", message);
         }
-        let address = |address: &Address| match address {
-            Address::Ip(value) => json!({ "type": "IPAddress", "value": value }),
-            Address::Hostname(value) => json!({ "type": "Hostname", "value": value }),
-        };
+
         let listeners = self.listeners.iter().map(|listener| listener.status(self.object, pending.as_ref(), inputs.now));
         json!({
-            "addresses": addresses.iter().map(address).collect::<Value>(),
+            "addresses": addresses.iter().map(address_status).collect::<Value>(),
             "conditions": conditions.finish(),
             "listeners": listeners.collect::<Value>(),
         })
     }
+}
+
+fn address_status(address: &Address) -> Value {
+    match address {
+        Address::Ip(value) => json!({ "type": "IPAddress", "value": value }),
+        Address::Hostname(value) => json!({ "type": "Hostname", "value": value }),
+    }
+}
+
+fn is_usable_address(address: &Value) -> bool {
+    let value = address["value"].text();
+    address["type"].as_str().is_none_or(|type_| type_ == "IPAddress") && (value.is_empty() || value.parse::<IpAddr>().is_ok())
+}
+
+fn text_map(object: &Value) -> BTreeMap<String, String> {
+    object.entries().map(|(key, value)| (key.clone(), value.text().to_owned())).collect()
 }
 
 fn refusal(gateway: &dyn Object) -> Option<Fault> {
@@ -130,11 +143,8 @@ fn refusal(gateway: &dyn Object) -> Option<Fault> {
     if spec.has("infrastructure.parametersRef") {
         return Some(fault("InvalidParameters", "only a GatewayClass can have parameters"));
     }
-    let is_usable = |address: &Value| {
-        let value = address["value"].text();
-        address["type"].as_str().is_none_or(|type_| type_ == "IPAddress") && (value.is_empty() || value.parse::<IpAddr>().is_ok())
-    };
-    let has_unusable = !spec["addresses"].items().iter().all(is_usable);
+
+    let has_unusable = !spec["addresses"].items().iter().all(is_usable_address);
     has_unusable.then(|| fault("UnsupportedAddress", "the gateway supports only addresses of the type IPAddress"))
 }
 
@@ -143,10 +153,9 @@ fn front(gateway: &dyn Object, class: &dyn Object, inputs: &Inputs) -> Result<Fr
     let service = ObjectKey::new(namespace, service_name("gateway", &name));
     let mut front =
         Front::new(service, gateway.subject(), class.meta(), inputs).map_err(|why| fault("NoResources", why.to_string()))?;
-    let texts =
-        |path: &str| gateway.spec().at(path).entries().map(|(key, value)| (key.clone(), value.text().to_owned())).collect();
-    front.labels = texts("infrastructure.labels");
-    front.annotations = texts("infrastructure.annotations");
+
+    front.labels = text_map(gateway.spec().at("infrastructure.labels"));
+    front.annotations = text_map(gateway.spec().at("infrastructure.annotations"));
     if is_label_value(&name).is_empty() {
         front.labels.insert(NAME_LABEL.to_owned(), name);
     }

@@ -40,13 +40,18 @@ pub fn of_gateway<'a>(gateway: &'a dyn Object, grants: &Grants<'_>, inputs: &Inp
     let mut listeners: Vec<Listener<'a>> = specs.map(|spec| Listener::new(spec, gateway, grants, inputs)).collect();
     for position in 0..listeners.len() {
         let own = &listeners[position];
-        let others = || listeners.iter().filter(|other| other.name != own.name && other.public_port == own.public_port);
-        let conflict = others().find_map(|other| own.conflict_with(other));
-        let overlap = others().find_map(|other| own.overlap_with(other));
+        let mut others = listeners.iter().filter(|other| other.name != own.name && other.public_port == own.public_port);
+        let conflict = others.clone().find_map(|other| own.conflict_with(other));
+        let overlap = others.find_map(|other| own.overlap_with(other));
         listeners[position].conflict = conflict;
         listeners[position].overlap = overlap;
     }
     listeners
+}
+
+/// Whether an entry of `allowedRoutes.kinds` names this kind of the Gateway API.
+fn names_kind(listed: &Value, kind: &str) -> bool {
+    listed["kind"] == kind && listed["group"].as_str().is_none_or(|group| group == GROUP)
 }
 
 /// Whether some name matches both.
@@ -114,13 +119,12 @@ impl<'a> Listener<'a> {
         if listed.is_empty() {
             return;
         }
-        let names =
-            |listed: &Value, kind: &str| listed["kind"] == kind && listed["group"].as_str().is_none_or(|group| group == GROUP);
-        if let Some(invalid) = listed.iter().find(|listed| !self.kinds.iter().any(|kind| names(listed, kind))) {
+
+        if let Some(invalid) = listed.iter().find(|listed| !self.kinds.iter().any(|kind| names_kind(listed, kind))) {
             self.unresolved =
                 Some(fault("InvalidRouteKinds", format!("this listener does not support the kind {}", invalid["kind"].text())));
         }
-        self.kinds.retain(|kind| listed.iter().any(|listed| names(listed, kind)));
+        self.kinds.retain(|kind| listed.iter().any(|listed| names_kind(listed, kind)));
     }
 
     fn read_certificates(&mut self, gateway: &dyn Object, grants: &Grants<'_>, inputs: &Inputs) {
@@ -138,7 +142,8 @@ impl<'a> Listener<'a> {
     }
 
     fn conflict_with(&self, other: &Listener<'_>) -> Option<Fault> {
-        let (own, others) = self.protocol.zip(other.protocol)?;
+        let own = self.protocol?;
+        let others = other.protocol?;
         if own != others && !(own.starts_with_tls() && others.starts_with_tls()) {
             return Some(fault("ProtocolConflict", format!("the listener {} has this port with another protocol", other.name)));
         }
@@ -159,7 +164,8 @@ impl<'a> Listener<'a> {
     /// Why it passes no traffic.
     pub fn obstacle(&self) -> Option<Fault> {
         let lacks_certificate = self.terminates_tls() && self.certificates.is_empty();
-        let cause = self.refusal.as_ref().or(self.conflict.as_ref()).or(self.unresolved.as_ref().filter(|_| lacks_certificate));
+        let certificate_fault = if lacks_certificate { self.unresolved.as_ref() } else { None };
+        let cause = self.refusal.as_ref().or(self.conflict.as_ref()).or(certificate_fault);
         cause.map(|cause| fault("Invalid", cause.message.clone()))
     }
 

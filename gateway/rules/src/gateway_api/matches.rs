@@ -24,8 +24,8 @@ pub struct Rank {
 }
 
 impl Rank {
-    /// The API leaves the place of expressions open. Here they come between exact paths and prefixes.
-    fn of(matches: &Match) -> Rank {
+    /// The API leaves the rank of expressions open. Here they come between exact paths and prefixes.
+    fn for_match(matches: &Match) -> Rank {
         let (path_type, path_length) = match &matches.path {
             PathMatch::Exact(path) => (0, path.len()),
             PathMatch::Regex(pattern) => (1, pattern.len()),
@@ -53,7 +53,7 @@ pub fn http(matched: &Value) -> Result<(Rank, Match), RuleError> {
     };
     let method = matched["method"].as_str().map(str::to_owned);
     let matches = Match { path, method, headers: headers(matched)?, query: named(&matched["queryParams"], str::to_owned)? };
-    Ok((Rank::of(&matches), matches))
+    Ok((Rank::for_match(&matches), matches))
 }
 
 /// The path of a call is `/SERVICE/METHOD`.
@@ -75,14 +75,14 @@ pub fn grpc(matched: &Value) -> Result<(Rank, Match), RuleError> {
     let matches = Match { path, headers: headers(matched)?, ..Match::default() };
     let [path_length, grpc_method_length] = [service, method].map(|name| Reverse(name.map_or(0, str::len)));
     let path_type = if matches.path == PathMatch::Any { 2 } else { 0 };
-    Ok((Rank { path_type, path_length, grpc_method_length, ..Rank::of(&matches) }, matches))
+    Ok((Rank { path_type, path_length, grpc_method_length, ..Rank::for_match(&matches) }, matches))
 }
 
 /// For a match that cannot be read: one that takes at least its requests, ahead of all expressions and prefixes.
 pub fn enclosing(matched: &Value) -> (Rank, Match) {
     let matches = Match { path: PathMatch::Regex(enclosing_regex(matched.at("path.value").text())), ..Match::default() };
     let path_type = if matched["method"].is_object() { 0 } else { 1 };
-    (Rank { path_type, path_length: Reverse(usize::MAX), ..Rank::of(&matches) }, matches)
+    (Rank { path_type, path_length: Reverse(usize::MAX), ..Rank::for_match(&matches) }, matches)
 }
 
 /// An expression that must match the whole text.

@@ -77,7 +77,9 @@ pub(crate) fn add_to(plan: &mut Plan, ports: &mut Ports, inputs: &Inputs) {
         }
     }
     policies.add_statuses(plan, &gateways_of_services, inputs);
-    gateways.into_values().for_each(|gateway| gateway.add_to(plan, inputs));
+    for gateway in gateways.into_values() {
+        gateway.add_to(plan, inputs);
+    }
 }
 
 fn class_status(class: &dyn Object, inputs: &Inputs) -> Value {
@@ -85,10 +87,8 @@ fn class_status(class: &dyn Object, inputs: &Inputs) -> Value {
     conditions.unless("Accepted", parameters::trusted_proxies(class, inputs).err().as_ref());
     let version = &inputs.bundle_version;
     let message = format!("the CRDs have the version {version:?}; the gateway serves them, but is made for {SUPPORTED_VERSION}x");
-    conditions.unless(
-        "SupportedVersion",
-        (!version.starts_with(SUPPORTED_VERSION)).then(|| fault("UnsupportedVersion", message)).as_ref(),
-    );
+    let unsupported = if version.starts_with(SUPPORTED_VERSION) { None } else { Some(fault("UnsupportedVersion", message)) };
+    conditions.unless("SupportedVersion", unsupported.as_ref());
     let mut status = json!({ "conditions": conditions.finish() });
     // Older CRDs would drop the field, and it would be written again and again.
     if version.starts_with(SUPPORTED_VERSION) {

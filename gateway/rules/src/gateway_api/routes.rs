@@ -130,14 +130,15 @@ impl Reader<'_> {
 
     /// Zero is no limit.
     fn timeouts(&self, timeouts: &Value) -> Timeouts {
-        let milliseconds = |field: &str| {
-            let parsed = duration::parse(timeouts[field].as_str()?)?;
-            u64::try_from(parsed.as_millis()).ok().filter(|milliseconds| *milliseconds > 0)
-        };
         let default = Timeouts::default();
         // A stream may be quiet for long.
-        let send = default.send.filter(|_| !self.is_grpc());
-        Timeouts { request: milliseconds("request"), attempt: milliseconds("backendRequest"), send, ..default }
+        let send = if self.is_grpc() { None } else { default.send };
+        Timeouts {
+            request: positive_milliseconds(&timeouts["request"]),
+            attempt: positive_milliseconds(&timeouts["backendRequest"]),
+            send,
+            ..default
+        }
     }
 
     fn filters(&mut self, listed: &Value) -> Result<Vec<Filter>, RuleError> {
@@ -167,22 +168,20 @@ impl Reader<'_> {
     fn external_auth(&mut self, auth: &Value) -> Option<Filter> {
         let is_grpc = auth["protocol"] == "GRPC";
         let settings = &auth[if is_grpc { "grpc" } else { "http" }];
-        let names = |field: &str| settings[field].texts().map(str::to_lowercase).collect();
         let upstream = self.upstream(&auth["backendRef"], Traffic::Copies)?;
         Some(Filter::ExternalAuth(Box::new(ExternalAuth {
             to: Upstream { is_http2: is_grpc || (upstream.is_http2 && !self.is_grpc()), ..upstream },
             is_grpc,
             path_prefix: settings["path"].text().trim_end_matches('/').to_owned(),
-            request_headers: names("allowedHeaders"),
-            response_headers: names("allowedResponseHeaders"),
+            request_headers: settings["allowedHeaders"].texts().map(str::to_lowercase).collect(),
+            response_headers: settings["allowedResponseHeaders"].texts().map(str::to_lowercase).collect(),
             body_limit_bytes: auth.at("forwardBody.maxSize").as_u64().unwrap_or_default(),
         })))
     }
 
     fn mirror(&mut self, mirror: &Value) -> Option<Filter> {
-        let number = |path: &str| mirror.at(path).as_u64().and_then(|number| u32::try_from(number).ok());
-        let share = number("percent").or(number("fraction.numerator")).unwrap_or(100);
-        let of = number("fraction.denominator").filter(|of| *of > 0).unwrap_or(100);
+        let share = u32_at(mirror, "percent").or(u32_at(mirror, "fraction.numerator")).unwrap_or(100);
+        let of = u32_at(mirror, "fraction.denominator").filter(|of| *of > 0).unwrap_or(100);
         self.upstream(&mirror["backendRef"], Traffic::Copies).map(|to| Filter::Mirror { to, share, of })
     }
 
@@ -194,7 +193,7 @@ impl Reader<'_> {
         self.route.services.insert(reference.key);
         upstream.is_http2 |= self.is_grpc();
         // The status of an invalid policy says what is wrong.
-        upstream.tls = self.policies.of(&upstream.service).cloned().transpose().ok()?.map(Box::new);
+        upstream.tls = self.policies.tls_for(&upstream.service).cloned().transpose().ok()?.map(Box::new);
         Some(upstream)
     }
 
@@ -212,13 +211,22 @@ impl Reader<'_> {
         let protocol = service_port(self.inputs, &reference.key, port).ok().and_then(|port| port.app_protocol.as_deref());
         if let Some(protocol) = protocol.filter(|protocol| TLS_PROTOCOLS.contains(protocol))
             && traffic != Traffic::Connections
-            && self.policies.of(&upstream.service).is_none()
+            && self.policies.tls_for(&upstream.service).is_none()
         {
             let why = format!("the Service {} has the appProtocol {protocol}, which needs a BackendTLSPolicy", reference.key);
             return Err(fault("UnsupportedProtocol", why));
         }
         Ok(upstream)
     }
+}
+
+fn positive_milliseconds(duration: &Value) -> Option<u64> {
+    let parsed = duration::parse(duration.as_str()?)?;
+    u64::try_from(parsed.as_millis()).ok().filter(|milliseconds| *milliseconds > 0)
+}
+
+fn u32_at(value: &Value, path: &str) -> Option<u32> {
+    u32::try_from(value.at(path).as_u64()?).ok()
 }
 
 /// A rule without matches has one that takes every request.

@@ -10,7 +10,7 @@ use crate::{
     table::{Affinity, Retry},
 };
 
-/// `default_name` is that of the cookie. Each rule has its own, because its sessions are its own.
+/// `default_name` is the cookie's name if the rule sets none. It differs for each rule, because rules share no sessions.
 pub fn affinity(persistence: &Value, default_name: String) -> Result<Option<Affinity>, RuleError> {
     if persistence.is_null() {
         return Ok(None);

@@ -96,12 +96,10 @@ pub fn cors(annotations: &mut Annotations<'_>) -> Option<Cors> {
     if !annotations.is_on("enable-cors") {
         return None;
     }
-    let mut names = |name: &str, default: &str| {
-        annotations.header_names(name).unwrap_or_else(|| default.split_terminator(',').map(str::to_owned).collect())
-    };
-    let methods = names("cors-allow-methods", CORS_METHODS);
-    let headers = names("cors-allow-headers", CORS_HEADERS);
-    let exposed_headers = names("cors-expose-headers", "");
+
+    let methods = header_names_or(annotations, "cors-allow-methods", CORS_METHODS);
+    let headers = header_names_or(annotations, "cors-allow-headers", CORS_HEADERS);
+    let exposed_headers = header_names_or(annotations, "cors-expose-headers", "");
     // A mistake in the list must neither let every site in nor keep the other sites out.
     let (origins, invalid): (Vec<&str>, Vec<&str>) =
         items(annotations.text("cors-allow-origin").unwrap_or("*")).partition(|origin| is_origin(origin));
@@ -109,7 +107,7 @@ pub fn cors(annotations: &mut Annotations<'_>) -> Option<Cors> {
         annotations.invalid("cors-allow-origin", format!("{invalid:?} is not an origin such as https://example.com"));
     }
     Some(Cors {
-        // With `*`, ingress-nginx answers in a way that browsers refuse for requests with credentials.
+        // With `*`, ingress-nginx responds in a way that browsers refuse for requests with credentials.
         allows_credentials: annotations.flag("cors-allow-credentials").unwrap_or(true) && !origins.contains(&"*"),
         origins: origins.into_iter().map(str::to_lowercase).collect(),
         methods,
@@ -120,6 +118,16 @@ pub fn cors(annotations: &mut Annotations<'_>) -> Option<Cors> {
     })
 }
 
+fn header_names_or(annotations: &mut Annotations<'_>, name: &str, default: &str) -> Vec<String> {
+    annotations.header_names(name).unwrap_or_else(|| default.split_terminator(',').map(str::to_owned).collect())
+}
+
+fn parse_realm(text: &str) -> Option<&str> {
+    let realm = text.trim_matches('"');
+    let is_quotable = HeaderValue::try_from(realm).is_ok() && !realm.contains(['"', '\\']);
+    is_quotable.then_some(realm)
+}
+
 fn is_origin(text: &str) -> bool {
     matches!(text, "*" | "null") || text.split_once("://").is_some_and(|(_, host)| !host.is_empty() && !host.contains(['/', ' ']))
 }
@@ -127,9 +135,7 @@ fn is_origin(text: &str) -> bool {
 fn basic_auth(annotations: &mut Annotations<'_>, scope: Scope<'_>) -> Option<BasicAuth> {
     let expected = "\"basic\"; digest authentication depends on MD5 and on state that the nodes do not share";
     annotations.read("auth-type", expected, |text| (text == "basic").then_some(()))?;
-    let is_quotable = |text: &&str| HeaderValue::try_from(*text).is_ok() && !text.contains(['"', '\\']);
-    let realm =
-        annotations.read("auth-realm", "one line without quotes", |text| Some(text.trim_matches('"')).filter(is_quotable));
+    let realm = annotations.read("auth-realm", "one line without quotes", parse_realm);
     let is_map = annotations.one_of("auth-secret-type", &["auth-file", "auth-map"]) == Some("auth-map");
     let Some(secret) = annotations.text("auth-secret") else {
         annotations.invalid("auth-secret", "it must name a Secret");

@@ -1,7 +1,5 @@
 //! A canary Ingress takes a part of the requests of another one with the same host and path.
 
-use http::HeaderName;
-
 use crate::{
     annotations::Annotations,
     patterns,
@@ -23,12 +21,12 @@ pub struct Canary {
 }
 
 impl Canary {
-    pub fn of(annotations: &mut Annotations<'_>) -> Option<Canary> {
-        annotations.flag("canary").filter(|is_canary| *is_canary)?;
-        let mut name =
-            |annotation: &str| annotations.read(annotation, "a name", |text| HeaderName::try_from(text).is_ok().then_some(text));
-        let header = name("canary-by-header");
-        let cookie = name("canary-by-cookie");
+    pub fn read(annotations: &mut Annotations<'_>) -> Option<Canary> {
+        if !annotations.is_on("canary") {
+            return None;
+        }
+        let header = annotations.token("canary-by-header");
+        let cookie = annotations.token("canary-by-cookie");
         let value = annotations.text("canary-by-header-value").map(|value| TextMatch::Exact(value.to_owned()));
         let pattern = annotations
             .read("canary-by-header-pattern", "a regular expression", |text| patterns::regex(text).is_ok().then_some(text));
@@ -43,8 +41,9 @@ impl Canary {
             }
         }
         if let Some(cookie) = cookie.map(regex::escape) {
-            let matched = |word: &str| TextMatch::Regex(format!("(^|; *){cookie}={word}(;|$)"));
-            conditions.extend(words.map(|(word, choice)| ("cookie".to_owned(), matched(word), choice)));
+            for (word, choice) in words {
+                conditions.push(("cookie".to_owned(), TextMatch::Regex(format!("(^|; *){cookie}={word}(;|$)")), choice));
+            }
         }
         let total_weight = annotations.number::<u32>("canary-weight-total").filter(|total| *total > 0).unwrap_or(100);
         let weight = annotations.number::<u32>("canary-weight").unwrap_or_default().min(total_weight);
@@ -61,7 +60,9 @@ impl Canary {
             rule.matches.headers.push((header.clone(), matched.clone()));
             if *choice == Choice::Canary {
                 // The main backend takes over while the canary has no endpoint.
-                rule.backends.iter_mut().for_each(|backend| backend.weight = 0);
+                for backend in &mut rule.backends {
+                    backend.weight = 0;
+                }
                 rule.backends.push(to_canary(1));
             }
             rules.push(rule);

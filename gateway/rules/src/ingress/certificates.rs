@@ -13,7 +13,7 @@ use super::{
     hosts::{Hosts, wildcard_for},
 };
 use crate::{
-    inputs::{Inputs, Named},
+    inputs::{Inputs, NamedCertificate},
     keys::has_name,
     plan::Plan,
     shards::{OBJECT_LIMIT_BYTES, json_bytes},
@@ -45,7 +45,7 @@ pub type Chosen<'a> = BTreeMap<&'a str, &'a Offer<'a>>;
 
 pub struct Certificates<'a> {
     hosts: &'a Hosts<'a>,
-    of_class: Option<&'a Named>,
+    of_class: Option<&'a NamedCertificate>,
     /// By name, the oldest first.
     offers: BTreeMap<&'a str, Vec<Offer<'a>>>,
 }
@@ -57,7 +57,7 @@ impl<'a> Certificates<'a> {
         inputs: &Inputs,
         ingresses: &[&'a Ingress],
         hosts: &'a Hosts<'a>,
-        of_class: Option<&'a Named>,
+        of_class: Option<&'a NamedCertificate>,
     ) -> Certificates<'a> {
         let mut certificates = Certificates { hosts, of_class, offers: BTreeMap::new() };
         if let Some(default) = of_class {
@@ -92,7 +92,9 @@ impl<'a> Certificates<'a> {
                 if !name.is_empty() && usable.is_some_and(|read| !has_name(&read.names, name)) {
                     let message = format!("The certificate in the Secret {} is not valid for {name}", secret.unwrap_or_default());
                     plan.warn(&subject, "InvalidCertificate", message);
-                    usable = usable.filter(|_| !self.is_covered_by_class(name));
+                    if self.is_covered_by_class(name) {
+                        usable = None;
+                    }
                 }
                 wanted.push((name, usable.map(|read| read.certificate.clone()), secret.is_some()));
             }
@@ -125,8 +127,10 @@ impl<'a> Certificates<'a> {
         let aliases: Vec<&str> =
             names.iter().flat_map(|host| self.hosts.aliases_of(host, namespace(&ingress.metadata))).collect();
         names.extend(aliases);
-        let is_listed = |name: &str| listed.contains(name) || wildcard_for(name).is_some_and(|it| listed.contains(it.as_str()));
-        names.retain(|name| !name.is_empty() && !is_listed(name));
+        names.retain(|name| {
+            let is_listed = listed.contains(name) || wildcard_for(name).is_some_and(|it| listed.contains(it.as_str()));
+            !name.is_empty() && !is_listed
+        });
         names
     }
 

@@ -5,7 +5,7 @@ use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressBackend}
 use crate::{backends::PortReference, table::PathMatch};
 
 /// One path of an Ingress, or its default backend for one host.
-pub struct Entry<'a> {
+pub struct PathEntry<'a> {
     pub host: &'a str,
     pub path: Option<&'a HTTPIngressPath>,
     pub backend: &'a IngressBackend,
@@ -24,21 +24,21 @@ pub fn hosts_of(ingress: &Ingress) -> Vec<&str> {
 }
 
 /// As in ingress-nginx, a default backend is only for the hosts of its own Ingress.
-pub fn entries_of(ingress: &Ingress) -> Vec<Entry<'_>> {
+pub fn entries_of(ingress: &Ingress) -> Vec<PathEntry<'_>> {
     let Some(spec) = &ingress.spec else { return Vec::new() };
     let mut entries = Vec::new();
     for rule in spec.rules.iter().flatten() {
         let host = rule.host.as_deref().unwrap_or_default();
         let paths = rule.http.iter().flat_map(|http| &http.paths);
-        entries.extend(paths.map(|path| Entry { host, path: Some(path), backend: &path.backend }));
+        entries.extend(paths.map(|path| PathEntry { host, path: Some(path), backend: &path.backend }));
     }
     if let Some(backend) = &spec.default_backend {
-        entries.extend(hosts_of(ingress).into_iter().map(|host| Entry { host, path: None, backend }));
+        entries.extend(hosts_of(ingress).into_iter().map(|host| PathEntry { host, path: None, backend }));
     }
     entries
 }
 
-impl<'a> Entry<'a> {
+impl<'a> PathEntry<'a> {
     /// Equal for entries that are in conflict.
     pub fn key(&self) -> (&'a str, Option<(bool, &'a str)>) {
         (self.host, self.path.map(|_| (self.is_exact(), self.text())))

@@ -1,9 +1,8 @@
 //! The annotations that say how a request reaches its backend.
 
-use http::HeaderName;
 use serde::Serialize;
 
-use super::{entries::Entry, scope::Scope, tls};
+use super::{entries::PathEntry, scope::Scope, tls};
 use crate::{
     annotations::Annotations,
     table::{Affinity, BackendTls, Balance, Filter, Handling, Retry, Timeouts, Trust, Upstream},
@@ -72,7 +71,7 @@ impl Forwarding {
     }
 
     /// As in ingress-nginx, the cookie is for the entry's path, so that two applications on one host keep their own.
-    pub fn affinity(&self, entry: &Entry<'_>, is_regex: bool) -> Option<Affinity> {
+    pub fn affinity(&self, entry: &PathEntry<'_>, is_regex: bool) -> Option<Affinity> {
         let Cookie { affinity, path } = self.cookie.as_ref()?;
         let of_entry = Some(entry.text()).filter(|text| !is_regex && is_word(text));
         let path = path.as_deref().or(of_entry).unwrap_or("/");
@@ -92,15 +91,15 @@ pub fn filters(annotations: &mut Annotations<'_>, scope: Scope<'_>) -> Vec<Filte
         filters.push(Filter::SetRequestHeaders(headers));
     }
     if let Some(mut to) = annotations.try_read("mirror-target", |url| scope.destination(url, None)) {
-        to.host = annotations.read("mirror-host", "a host", |text| is_word(text).then(|| text.to_owned())).or(to.host);
+        to.host = annotations.read("mirror-host", "a host", parse_word).or(to.host);
         filters.push(Filter::MirrorTo { to: Box::new(to), has_body: annotations.flag("mirror-request-body").unwrap_or(true) });
     }
     filters
 }
 
 fn milliseconds(annotations: &mut Annotations<'_>, name: &str) -> Option<u64> {
-    let parse = |text: &str| text.strip_suffix('s').unwrap_or(text).parse::<u32>().ok();
-    let seconds = annotations.read(name, "a number of seconds", parse)?;
+    let seconds =
+        annotations.read(name, "a number of seconds", |text| text.strip_suffix('s').unwrap_or(text).parse::<u32>().ok())?;
     (seconds > 0).then(|| u64::from(seconds) * 1000)
 }
 
@@ -165,12 +164,12 @@ fn cookie(annotations: &mut Annotations<'_>) -> Option<Cookie> {
     annotations.one_of("affinity", &["cookie"])?;
     // `balanced` would only allow to move clients when endpoints are added.
     annotations.one_of("affinity-mode", &["balanced", "persistent"]);
-    let name = annotations.read("session-cookie-name", "a name", |text| HeaderName::try_from(text).is_ok().then_some(text));
-    let word = |text: &str| is_word(text).then(|| text.to_owned());
+    let name = annotations.token("session-cookie-name");
     let mut attributes = "; HttpOnly".to_owned();
     let [max_age, expires] = ["session-cookie-max-age", "session-cookie-expires"].map(|name| annotations.number::<i64>(name));
     attributes.extend(max_age.or(expires).map(|seconds| format!("; Max-Age={seconds}")));
-    attributes.extend(annotations.read("session-cookie-domain", "a domain", word).map(|domain| format!("; Domain={domain}")));
+    attributes
+        .extend(annotations.read("session-cookie-domain", "a domain", parse_word).map(|domain| format!("; Domain={domain}")));
     let same_site = annotations.one_of("session-cookie-samesite", &["None", "Lax", "Strict"]);
     attributes.extend(same_site.map(|mode| format!("; SameSite={mode}")));
     let is_secure = annotations.is_on("session-cookie-secure");
@@ -183,7 +182,11 @@ fn cookie(annotations: &mut Annotations<'_>) -> Option<Cookie> {
         follows_scheme: !is_secure,
         spares_old_browsers: annotations.is_on("session-cookie-conditional-samesite-none"),
     };
-    Some(Cookie { affinity, path: annotations.read("session-cookie-path", "a path", word) })
+    Some(Cookie { affinity, path: annotations.read("session-cookie-path", "a path", parse_word) })
+}
+
+fn parse_word(text: &str) -> Option<String> {
+    is_word(text).then(|| text.to_owned())
 }
 
 fn is_word(text: &str) -> bool {

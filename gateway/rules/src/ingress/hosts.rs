@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::networking::v1::Ingress;
 use trireme_controlloop::meta::namespace;
 
-use super::entries::{Entry, hosts_of};
+use super::entries::{PathEntry, hosts_of};
 use crate::claims::Claims;
 
 pub struct Hosts<'a> {
@@ -46,22 +46,27 @@ impl<'a> Hosts<'a> {
         Hosts { claims, routes, namespaces, aliases: BTreeMap::new() }
     }
 
-    /// As in ingress-nginx, a rule for the name wins. Of two aliases, that of the name's present holder wins, or else the first.
+    /// As in ingress-nginx, a rule for the name wins. Of two aliases, the present holder's wins, or else the first.
     pub fn add_alias(&mut self, name: String, alias: Alias<'a>) {
         let holder = self.claims.on_host(self.routes, &name).and_then(|stored| stored.holder.as_deref());
-        let replaces = |known: &Alias<'_>| holder == Some(alias.namespace) && holder != Some(known.namespace);
-        if !self.namespaces.contains_key(name.as_str()) && self.aliases.get(&name).is_none_or(replaces) {
+        let may_take_name = match self.aliases.get(&name) {
+            Some(known) => holder == Some(alias.namespace) && holder != Some(known.namespace),
+            None => true,
+        };
+        if !self.namespaces.contains_key(name.as_str()) && may_take_name {
             self.aliases.insert(name, alias);
         }
     }
 
     /// The host of the rules that get a request for this name first.
     pub fn closest(&self, name: &str) -> Option<&'a str> {
-        let find = |name: &str| {
-            let of_rule = self.namespaces.get_key_value(name).map(|(host, _)| *host);
-            of_rule.or_else(|| self.aliases.get(name).map(|alias| alias.host))
-        };
-        find(name).or_else(|| find(&wildcard_for(name)?)).or_else(|| find(""))
+        self.exact_host(name).or_else(|| self.exact_host(&wildcard_for(name)?)).or_else(|| self.exact_host(""))
+    }
+
+    /// The host of a rule with exactly this name, or the host that has such an alias.
+    fn exact_host(&self, name: &str) -> Option<&'a str> {
+        let of_rule = self.namespaces.get_key_value(name).map(|(host, _)| *host);
+        of_rule.or_else(|| self.aliases.get(name).map(|alias| alias.host))
     }
 
     pub fn aliases_of(&self, host: &str, namespace: &str) -> Vec<&str> {
@@ -81,11 +86,12 @@ impl<'a> Hosts<'a> {
 
     /// The holder of the rules for this name, or else of those with a wildcard for it.
     pub fn holder(&self, name: &str) -> Option<&'a str> {
-        let find = |name: &str| {
-            let of_rule = self.namespaces.get(name).map(|namespaces| namespaces[0]);
-            of_rule.or_else(|| self.aliases.get(name).map(|alias| alias.namespace))
-        };
-        find(name).or_else(|| find(&wildcard_for(name)?))
+        self.exact_holder(name).or_else(|| self.exact_holder(&wildcard_for(name)?))
+    }
+
+    fn exact_holder(&self, name: &str) -> Option<&'a str> {
+        let of_rule = self.namespaces.get(name).map(|namespaces| namespaces[0]);
+        of_rule.or_else(|| self.aliases.get(name).map(|alias| alias.namespace))
     }
 
     pub fn has_rule(&self, host: &str, namespace: &str) -> bool {
@@ -93,7 +99,7 @@ impl<'a> Hosts<'a> {
     }
 
     /// Whether the stored table gives the entry's requests to this namespace.
-    pub fn holds_path(&self, entry: &Entry<'_>, namespace: &str) -> bool {
+    pub fn holds_path(&self, entry: &PathEntry<'_>, namespace: &str) -> bool {
         let paths = self.claims.on_host(self.routes, entry.host).and_then(|stored| stored.paths_by_namespace.get(namespace));
         paths.is_some_and(|paths| entry.possible_matches().iter().any(|path| paths.contains(path)))
     }

@@ -107,11 +107,11 @@ fn subject(ingress: &Ingress) -> Subject {
     Subject::of::<Ingress>(&ingress.metadata)
 }
 
-/// Warns about the problems, also about those of the values that its Ingresses inherit.
+/// Warns about the class's problems, including problems with the values that its Ingresses inherit.
 fn read_settings<'a>(plan: &mut Plan, class: &IngressClass, inputs: &'a Inputs) -> Settings<'a> {
-    let (settings, mut problems) = Settings::of(class, inputs);
+    let (settings, mut problems) = Settings::for_class(class, inputs);
     let scope = Scope { namespace: "", inputs, settings: &settings };
-    problems.extend(Options::of(&ObjectMeta::default(), scope, &Hosts::new(&[], &inputs.claims, "")).1);
+    problems.extend(Options::read(&ObjectMeta::default(), scope, &Hosts::new(&[], &inputs.claims, "")).1);
     for problem in problems {
         plan.warn(&Subject::of::<IngressClass>(&class.metadata), problem.reason, problem.message("this class"));
     }
@@ -182,7 +182,8 @@ fn add_front(
             addresses: front.balancer_addresses(inputs),
             ..ports.open(&mut front, public)?
         };
-        let (hostname, routes) = (String::new(), routes.clone());
+        let hostname = String::new();
+        let routes = routes.clone();
         Ok(Listener { port, hostname, protocol, certificates: Vec::new(), routes, holder: None, tls: ListenerTls::default() })
     };
     let plain = listener(HTTP_PORT, Protocol::Http)?;
@@ -238,12 +239,12 @@ fn add_default_backend(plan: &mut Plan, front: &Front, settings: &Settings<'_>) 
 }
 
 fn set_status(plan: &mut Plan, ingress: &Ingress, addresses: &[Address]) {
-    let entry = |address: &Address| match address {
+    let wanted = addresses.iter().map(|address| match address {
         Address::Ip(address) => json!({ "ip": address }),
         Address::Hostname(name) => json!({ "hostname": name }),
-    };
-    let wanted: Vec<Value> = addresses.iter().map(entry).collect();
+    });
+    let wanted: Vec<Value> = wanted.collect();
     let current = ingress.status.as_ref().and_then(|status| status.load_balancer.as_ref()?.ingress.clone()).unwrap_or_default();
-    let status = |entries: Value| json!({ "loadBalancer": { "ingress": entries } });
-    plan.set_status(subject(ingress), &ingress.metadata, &status(json!(current)), status(json!(wanted)));
+    let current = json!({ "loadBalancer": { "ingress": current } });
+    plan.set_status(subject(ingress), &ingress.metadata, &current, json!({ "loadBalancer": { "ingress": wanted } }));
 }

@@ -52,9 +52,9 @@ pub struct HostOptions {
 }
 
 impl<'a> Options<'a> {
-    pub fn of(metadata: &'a ObjectMeta, scope: Scope<'a>, hosts: &Hosts<'_>) -> (Options<'a>, Vec<Problem>) {
-        let annotations = &mut Annotations::of(metadata, scope.settings.defaults.clone());
-        let canary = Canary::of(annotations);
+    pub fn read(metadata: &'a ObjectMeta, scope: Scope<'a>, hosts: &Hosts<'_>) -> (Options<'a>, Vec<Problem>) {
+        let annotations = &mut Annotations::from_metadata(metadata, scope.settings.defaults.clone());
+        let canary = Canary::read(annotations);
         if canary.is_some() {
             // It takes everything else from its main Ingress.
             annotations.forget_defaults(|_| true);
@@ -116,9 +116,12 @@ impl HostOptions {
     }
 }
 
+fn is_host(name: &str) -> bool {
+    is_dns1123_subdomain(name).is_empty() || is_wildcard_dns1123_subdomain(name).is_empty()
+}
+
 fn aliases(text: &str) -> Result<Vec<String>, ValueError> {
     let aliases: Vec<String> = items(text).flat_map(str::split_whitespace).map(str::to_lowercase).collect();
-    let is_host = |name: &str| is_dns1123_subdomain(name).is_empty() || is_wildcard_dns1123_subdomain(name).is_empty();
     match aliases.iter().find(|alias| !is_host(alias)) {
         Some(alias) => Err(ValueError::InvalidAlias(alias.clone())),
         None if aliases.len() > MAX_ALIASES => Err(ValueError::TooManyAliases { limit: MAX_ALIASES }),

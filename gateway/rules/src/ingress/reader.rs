@@ -6,7 +6,7 @@ use k8s_openapi::api::networking::v1::Ingress;
 use trireme_controlloop::meta::namespace;
 
 use super::{
-    entries::{Entry, entries_of},
+    entries::{PathEntry, entries_of},
     forwarding::Forwarding,
     hosts::Hosts,
     options::Options,
@@ -46,7 +46,7 @@ impl<'a> Reader<'a> {
     pub fn new(plan: &mut Plan, inputs: &'a Inputs, ingress: &'a Ingress, settings: &'a Settings<'a>, hosts: &Hosts<'_>) -> Self {
         let subject = Subject::of::<Ingress>(&ingress.metadata);
         let scope = Scope { namespace: namespace(&ingress.metadata), inputs, settings };
-        let (mut options, problems) = Options::of(&ingress.metadata, scope, hosts);
+        let (mut options, problems) = Options::read(&ingress.metadata, scope, hosts);
         if options.repeated_bytes().saturating_mul(entries_of(ingress).len()) > OBJECT_LIMIT_BYTES {
             let why = format!("its annotations and passwords, repeated for each path, have more than {OBJECT_LIMIT_BYTES} bytes");
             plan.warn(&subject, "TooLarge", format!("The routes of this Ingress return {UNAVAILABLE}: {why}"));
@@ -73,12 +73,12 @@ impl<'a> Reader<'a> {
     }
 
     /// Whether the Ingress's own annotations make the path an expression.
-    pub fn uses_regex(&self, entry: &Entry<'_>) -> bool {
+    pub fn uses_regex(&self, entry: &PathEntry<'_>) -> bool {
         self.options.uses_regex || self.options.redirects.rewrites(entry)
     }
 
     /// The match that the path's type and the Ingress's own annotations ask for. An expression may be invalid.
-    pub fn declared_match(&self, entry: &Entry<'_>) -> PathMatch {
+    pub fn declared_match(&self, entry: &PathEntry<'_>) -> PathMatch {
         match entry.regex() {
             Some(pattern) if self.uses_regex(entry) => PathMatch::Regex(pattern),
             _ => entry.plain_match(),
@@ -86,7 +86,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The rule has no path yet.
-    pub fn rule(&self, plan: &mut Plan, entry: &Entry<'_>, tls: &HostTls<'_>) -> Rule {
+    pub fn rule(&self, plan: &mut Plan, entry: &PathEntry<'_>, tls: &HostTls<'_>) -> Rule {
         let forwarding = &self.options.forwarding;
         let backend = self.backend(plan, entry, forwarding);
         let filters = if self.options.is_closed { None } else { self.filters(plan, entry, tls) };
@@ -108,7 +108,7 @@ impl<'a> Reader<'a> {
         rule
     }
 
-    /// A rule without a backend, in which these filters follow those of the class.
+    /// A rule without a backend, in which these filters follow the class's filters.
     pub fn rule_with(&self, filters: Vec<Filter>) -> Rule {
         let settings = self.scope.settings;
         let filters = [settings.blocks.clone(), settings.header_changes.clone(), filters].concat();
@@ -116,7 +116,7 @@ impl<'a> Reader<'a> {
     }
 
     /// In the order of nginx's phases. `None` if the host does not check clients as the Ingress asks.
-    fn filters(&self, plan: &mut Plan, entry: &Entry<'_>, tls: &HostTls<'_>) -> Option<Vec<Filter>> {
+    fn filters(&self, plan: &mut Plan, entry: &PathEntry<'_>, tls: &HostTls<'_>) -> Option<Vec<Filter>> {
         let Options { cors, redirects, access, host, error_pages, .. } = &self.options;
         let settings = self.scope.settings;
         let mut filters = Vec::new();
@@ -124,7 +124,9 @@ impl<'a> Reader<'a> {
         filters.extend(redirects.redirect.clone());
         if !entry.starts_with_any(&settings.paths_without_https) {
             let hosts = self.redirected_hosts(entry.host, tls.is_wanted);
-            filters.extend((!hosts.is_empty()).then_some(Filter::HttpsRedirect(hosts)));
+            if !hosts.is_empty() {
+                filters.push(Filter::HttpsRedirect(hosts));
+            }
         }
         let of_host = tls.clients;
         if host.clients.as_ref().is_some_and(|own| of_host.is_none_or(|of_host| of_host.validation != own.validation)) {
@@ -155,8 +157,8 @@ impl<'a> Reader<'a> {
         own.filter(|secure| redirects.with_tls_to_https && covers(host, secure)).take(MAX_REDIRECTED_HOSTS).cloned().collect()
     }
 
-    /// `forwarding` chooses the protocol. For a canary, it is that of its main Ingress.
-    pub fn backend(&self, plan: &mut Plan, entry: &Entry<'_>, forwarding: &Forwarding) -> Backend {
+    /// `forwarding` chooses the protocol. A canary uses the forwarding of its main Ingress.
+    pub fn backend(&self, plan: &mut Plan, entry: &PathEntry<'_>, forwarding: &Forwarding) -> Backend {
         let service = entry.service().ok_or(ReferenceError::NotAService);
         let target = match service.and_then(|(name, port)| self.scope.backend(name, port)) {
             Ok(found) => BackendTarget::Upstream(forwarding.speak_to(found)),

@@ -2,7 +2,7 @@
 
 use http::uri::PathAndQuery;
 
-use super::entries::Entry;
+use super::entries::PathEntry;
 use crate::{
     annotations::{Annotations, template},
     error::ValueError,
@@ -54,7 +54,7 @@ impl<'a> Redirects<'a> {
     }
 
     /// ingress-nginx rewrites nothing if the path equals the target. Even a target that is invalid makes the other paths expressions.
-    pub fn rewrites(&self, entry: &Entry<'_>) -> bool {
+    pub fn rewrites(&self, entry: &PathEntry<'_>) -> bool {
         entry.path.is_some() && self.written_target.is_some_and(|target| target != entry.written())
     }
 
@@ -66,7 +66,7 @@ impl<'a> Redirects<'a> {
         self.rewrite.iter().chain(&self.redirect).chain(&self.app_root).collect()
     }
 
-    pub fn rewrite_filters(&self, entry: &Entry<'_>) -> &[Filter] {
+    pub fn rewrite_filters(&self, entry: &PathEntry<'_>) -> &[Filter] {
         if self.rewrites(entry) { &self.rewrite } else { &[] }
     }
 

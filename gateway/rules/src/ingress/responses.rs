@@ -2,7 +2,7 @@
 
 use http::HeaderValue;
 
-use super::{entries::Entry, scope::Scope, snippets::Snippet};
+use super::{entries::PathEntry, scope::Scope, snippets::Snippet};
 use crate::{
     annotations::Annotations,
     backends::PortReference,
@@ -75,23 +75,32 @@ fn location(annotations: &mut Annotations<'_>) -> Option<(String, String)> {
 }
 
 fn replacement(annotations: &mut Annotations<'_>, name: &str) -> Option<(String, String)> {
-    let parse = |text: &str| {
-        let words: Vec<&str> = text.split_whitespace().map(|word| word.trim_matches('"')).collect();
-        match words[..] {
-            ["off"] => Some(None),
-            [from, to] if !from.starts_with('~') && !text.contains('$') && HeaderValue::try_from(text).is_ok() => {
-                Some(Some((from.to_owned(), to.to_owned())))
-            }
-            _ => None,
-        }
-    };
-    annotations.read(name, "\"off\", or a text and its replacement", parse).flatten()
+    let text = annotations.read(name, "\"off\", or a text and its replacement", |text| is_replacement(text).then_some(text))?;
+    match unquoted_words(text)[..] {
+        [from, to] => Some((from.to_owned(), to.to_owned())),
+        _ => None,
+    }
+}
+
+fn is_replacement(text: &str) -> bool {
+    match unquoted_words(text)[..] {
+        ["off"] => true,
+        [from, _] => !from.starts_with('~') && !text.contains('$') && HeaderValue::try_from(text).is_ok(),
+        _ => false,
+    }
+}
+
+fn unquoted_words(text: &str) -> Vec<&str> {
+    text.split_whitespace().map(|word| word.trim_matches('"')).collect()
+}
+
+fn parse_error_code(text: &str) -> Option<u16> {
+    text.parse().ok().filter(|code| (400..600).contains(code))
 }
 
 /// Without the names of the entry's Service.
 pub fn error_pages(annotations: &mut Annotations<'_>, scope: Scope<'_>) -> Option<ErrorPages> {
-    let code = |text: &str| text.parse().ok().filter(|code| (400..600).contains(code));
-    let codes = annotations.list("custom-http-errors", "a list of codes from 400 to 599", code).unwrap_or_default();
+    let codes = annotations.list("custom-http-errors", "a list of codes from 400 to 599", parse_error_code).unwrap_or_default();
     let replaces_backend_errors = !annotations.is_on("disable-proxy-intercept-errors");
     let own = annotations.try_read("default-backend", |name| scope.backend(name, PortReference::First));
     let is_fallback = own.is_some();
@@ -112,7 +121,7 @@ pub fn error_pages(annotations: &mut Annotations<'_>, scope: Scope<'_>) -> Optio
     })
 }
 
-pub fn error_pages_of(pages: &ErrorPages, entry: &Entry<'_>) -> Filter {
+pub fn error_pages_of(pages: &ErrorPages, entry: &PathEntry<'_>) -> Filter {
     let (service_name, service_port) = entry.service_texts();
     Filter::ErrorPages(Box::new(ErrorPages { service_name, service_port, ..pages.clone() }))
 }

@@ -1,7 +1,7 @@
 //! The rules of each host, from the entries of all Ingresses of one front.
 //!
 //! A request that ingress-nginx would give to a protected path must not reach a shorter, open one. So a protected path also takes the
-//! requests that it matches as an expression, and it answers 503 to those that it cannot serve.
+//! requests that it matches as an expression, and it returns 503 to those that it cannot serve.
 
 use std::{
     cmp::Reverse,
@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::{
-    entries::{Entry, entries_of, hosts_of},
+    entries::{PathEntry, entries_of, hosts_of},
     reader::{HostTls, Reader},
     servers::Servers,
 };
@@ -64,7 +64,7 @@ struct Builder<'a> {
 /// `readers` are sorted by age. Of entries in conflict, one of the namespace that serves the path now wins, and otherwise the oldest.
 pub fn by_host<'a>(plan: &mut Plan, readers: &'a [Reader<'a>], servers: &'a Servers<'a>) -> BTreeMap<&'a str, Vec<(Rank, Rule)>> {
     let hosts = servers.hosts;
-    let mut entries: Vec<(&Reader<'_>, Entry<'_>)> = Vec::new();
+    let mut entries: Vec<(&Reader<'_>, PathEntry<'_>)> = Vec::new();
     for reader in readers {
         entries.extend(entries_of(reader.ingress).into_iter().map(|entry| (reader, entry)));
     }
@@ -104,7 +104,7 @@ impl<'a> Builder<'a> {
     }
 
     /// `None` for a path that cannot be matched.
-    fn route(&mut self, plan: &mut Plan, reader: &'a Reader<'a>, entry: &Entry<'a>) -> Option<Route<'a>> {
+    fn route(&mut self, plan: &mut Plan, reader: &'a Reader<'a>, entry: &PathEntry<'a>) -> Option<Route<'a>> {
         let tier = if reader.options.is_protected() { Tier::Protected } else { Tier::Open };
         let declared = reader.declared_match(entry);
         if let Some(why) = regex_error(&declared) {
@@ -148,7 +148,7 @@ impl<'a> Builder<'a> {
     }
 
     /// As in ingress-nginx, one Ingress with expressions makes the open paths of the others expressions too, but only in its namespace.
-    fn match_as_sibling(&self, reader: &Reader<'_>, entry: &Entry<'_>) -> Option<PathMatch> {
+    fn match_as_sibling(&self, reader: &Reader<'_>, entry: &PathEntry<'_>) -> Option<PathMatch> {
         let has_sibling = self.regex_hosts.get(entry.host).is_some_and(|namespaces| namespaces.contains(reader.namespace()));
         if !has_sibling || reader.uses_regex(entry) || reader.options.is_protected() || entry.text() == "/" {
             return None;
@@ -157,7 +157,7 @@ impl<'a> Builder<'a> {
     }
 
     /// nginx redirects `/docs` to the plain path `/docs/`, unless another path matches all of `/docs`.
-    fn redirect_to_directory(&mut self, reader: &Reader<'_>, entry: &Entry<'a>) {
+    fn redirect_to_directory(&mut self, reader: &Reader<'_>, entry: &PathEntry<'a>) {
         let PathMatch::StartsWith(path) = reader.declared_match(entry) else { return };
         let Some(directory) = path.strip_suffix('/').filter(|directory| !directory.is_empty()) else { return };
         if self.regex_hosts.contains_key(entry.host) || looks_like_regex(directory) || reader.options.is_closed {
@@ -170,7 +170,7 @@ impl<'a> Builder<'a> {
 
     /// Entries in conflict can differ in their type or in `use-regex`, so the winner may leave some of the loser's requests over. It
     /// gets none of them if the loser is more specific, unless that would let one namespace close the path of another.
-    fn add_loser(&mut self, plan: &mut Plan, reader: &Reader<'_>, entry: &Entry<'a>, winner: usize) {
+    fn add_loser(&mut self, plan: &mut Plan, reader: &Reader<'_>, entry: &PathEntry<'a>, winner: usize) {
         let winner = &self.routes[winner];
         plan.warn(&reader.subject, "Conflict", format!("{} belongs to the Ingress {}", entry.describe(), winner.owner.name()));
         if !reader.options.is_protected() || entry.path.is_none() {
@@ -189,7 +189,7 @@ impl<'a> Builder<'a> {
     }
 
     /// A protected path as an expression, if it is or may be meant as one and then matches more than its declared match.
-    fn wider_match(&mut self, plan: &mut Plan, reader: &Reader<'_>, entry: &Entry<'a>, tier: Tier) -> Option<PathMatch> {
+    fn wider_match(&mut self, plan: &mut Plan, reader: &Reader<'_>, entry: &PathEntry<'a>, tier: Tier) -> Option<PathMatch> {
         let options = &reader.options;
         if !options.is_protected() || entry.path.is_none() {
             return None;
@@ -211,7 +211,7 @@ impl<'a> Builder<'a> {
         Some(wider)
     }
 
-    fn reject_regex(&mut self, plan: &mut Plan, reader: &Reader<'_>, entry: &Entry<'a>, tier: Tier, why: &RegexError) {
+    fn reject_regex(&mut self, plan: &mut Plan, reader: &Reader<'_>, entry: &PathEntry<'a>, tier: Tier, why: &RegexError) {
         let mut message = format!("{} is not a regular expression that the gateway supports: {why}", entry.describe());
         if reader.options.is_protected() {
             message += &format!(". Requests that start with its literal prefix return {UNAVAILABLE}");
@@ -220,13 +220,13 @@ impl<'a> Builder<'a> {
         plan.warn(&reader.subject, "InvalidPath", message);
     }
 
-    fn add_barrier(&mut self, reader: &Reader<'_>, entry: &Entry<'a>, tier: Tier, path: PathMatch) {
+    fn add_barrier(&mut self, reader: &Reader<'_>, entry: &PathEntry<'a>, tier: Tier, path: PathMatch) {
         let rule = Rule::refusing(reader.subject.source(), Match { path, ..Match::default() }, UNAVAILABLE);
         self.barriers.push((entry.host, path_rank(entry, tier), rule));
     }
 
     /// Only the entry's own namespace and the host's holder can close it.
-    fn host_closer(&self, reader: &Reader<'a>, entry: &Entry<'a>) -> Option<&'a Reader<'a>> {
+    fn host_closer(&self, reader: &Reader<'a>, entry: &PathEntry<'a>) -> Option<&'a Reader<'a>> {
         if reader.options.is_closed {
             return None;
         }
@@ -266,19 +266,22 @@ impl<'a> Builder<'a> {
 /// The redirect of `app-root`, and what becomes of the requests that match no path.
 fn rules_of_whole_host(servers: &Servers<'_>, host: &str) -> Vec<(Rank, Rule)> {
     let mut rules = Vec::new();
-    let open = || servers.deciders(host).filter(|reader| !reader.options.is_closed);
-    if let Some((reader, redirect)) = open().find_map(|reader| Some((reader, reader.options.redirects.app_root.clone()?))) {
+    let open: Vec<&Reader<'_>> = servers.deciders(host).filter(|reader| !reader.options.is_closed).collect();
+    if let Some((reader, redirect)) = open.iter().find_map(|reader| Some((reader, reader.options.redirects.app_root.clone()?))) {
         let mut rule = reader.rule_with(vec![redirect]);
         rule.matches.path = PathMatch::Exact("/".to_owned());
         rules.push((Rank::AppRoot, rule));
     }
-    let Some(oldest) = open().next() else { return rules };
+    let Some(oldest) = open.first() else { return rules };
     // ingress-nginx gives the location `/` the annotations of the host's first Ingress, even without a backend.
     let has_no_path = entries_of(oldest.ingress).iter().all(|entry| entry.host != host);
     let redirects = &oldest.options.redirects;
-    if let Some(redirect) = redirects.redirect.as_ref().or(redirects.rewrite_to_url().filter(|_| has_no_path)) {
+    let rewrite_redirect = if has_no_path { redirects.rewrite_to_url() } else { None };
+    if let Some(redirect) = redirects.redirect.as_ref().or(rewrite_redirect) {
         rules.push((Rank::DefaultBackend, oldest.rule_with(vec![redirect.clone()])));
-    } else if let Some(clients) = servers.clients(host).filter(|_| !host.is_empty()) {
+    } else if let Some(clients) = servers.clients(host)
+        && !host.is_empty()
+    {
         // They must not reach a wildcard or a default backend without a certificate.
         rules.push((
             Rank::DefaultBackend,
@@ -288,18 +291,17 @@ fn rules_of_whole_host(servers: &Servers<'_>, host: &str) -> Vec<(Rank, Rule)> {
     rules
 }
 
-fn add_canary(plan: &mut Plan, reader: &Reader<'_>, entry: &Entry<'_>, main: Option<&mut Route<'_>>) {
+fn add_canary(plan: &mut Plan, reader: &Reader<'_>, entry: &PathEntry<'_>, main: Option<&mut Route<'_>>) {
     let options = &reader.options;
     let main = main.filter(|main| main.owner.namespace() == reader.namespace() && !main.has_canary);
     let (Some(canary), Some(main)) = (&options.canary, main) else {
         let why = "a canary needs an Ingress in its namespace with the same host and path, and without another canary";
         return plan.warn(&reader.subject, "Conflict", format!("{} is not used: {why}", entry.describe()));
     };
-    // The filters of the main Ingress count. If those of the canary would keep somebody out, it gets no requests.
-    let is_shared = |filter: &Filter| main.rules[0].filters.contains(filter);
+    // The filters of the main Ingress count. If the canary's filters would keep somebody out, it gets no requests.
     let mut own = options.access.filters();
     own.extend(options.host.clients.as_ref().map(|clients| Filter::ClientCertificate(clients.check.clone())));
-    if options.is_closed || !own.iter().all(is_shared) {
+    if options.is_closed || !own.iter().all(|filter| main.rules[0].filters.contains(filter)) {
         let why = "a canary cannot have different restrictions from its main Ingress";
         return plan.warn(&reader.subject, "Conflict", format!("{} is not used: {why}", entry.describe()));
     }
@@ -307,7 +309,7 @@ fn add_canary(plan: &mut Plan, reader: &Reader<'_>, entry: &Entry<'_>, main: Opt
     main.has_canary = true;
 }
 
-fn path_rank(entry: &Entry<'_>, tier: Tier) -> Rank {
+fn path_rank(entry: &PathEntry<'_>, tier: Tier) -> Rank {
     Rank::Path(Reverse(entry.text().len()), tier)
 }
 

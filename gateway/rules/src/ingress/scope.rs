@@ -94,7 +94,7 @@ impl Scope<'_> {
         Ok(Destination { upstream: Some(server), has_tls, host: Some(host), target })
     }
 
-    /// The proxy checks the addresses when it connects, because those of a name can change.
+    /// The proxy checks the addresses when it connects, because a name's addresses can change.
     fn server(&self, host: &str, port: u16) -> Result<Upstream, ReferenceError> {
         let Some(key) = self.service_named(host) else { return Ok(self.external(host, port)) };
         if let Some(name) = external_name(self.inputs, &key) {

@@ -107,17 +107,13 @@ impl<'a> Servers<'a> {
             self.deciders(host).flat_map(|reader| entries_of(reader.ingress).into_iter().map(move |entry| (reader, entry)));
         let root =
             entries.filter(|(_, entry)| entry.host == host && entry.text() == "/").min_by_key(|(_, entry)| entry.path.is_none());
-        let hides_protection = |reader: &Reader<'_>| {
-            let options = &reader.options;
-            options.is_closed
-                || options.closes_hosts
-                || options.host.clients.is_some()
-                || !options.access.authentication.is_empty()
-        };
+
         let obstacle = match &root {
             _ if host.is_empty() => "it needs a host name",
             None => "it needs the path /",
-            Some(_) if self.deciders(host).any(hides_protection) => "the gateway could not authenticate its clients",
+            Some(_) if self.deciders(host).any(has_protection_that_needs_http) => {
+                "the gateway could not authenticate its clients"
+            }
             Some((reader, entry)) => {
                 self.warn_about_hidden_paths(plan, host);
                 return Some(passthrough_rule(reader, reader.backend(plan, entry, &reader.options.forwarding)));
@@ -141,8 +137,8 @@ impl<'a> Servers<'a> {
     pub fn add_listeners(&self, plan: &mut Plan, template: &Listener, settings: &Settings<'_>) {
         let passthrough: BTreeMap<&str, Rule> =
             self.readers.keys().filter_map(|host| Some((*host, self.passthrough(plan, host)?))).collect();
-        let is_special = |host: &&str| passthrough.contains_key(host) || self.tls(host, &settings.tls) != settings.tls;
-        let mut special: Vec<&str> = self.readers.keys().copied().filter(is_special).collect();
+        let mut special: Vec<&str> = self.readers.keys().copied().collect();
+        special.retain(|host| passthrough.contains_key(host) || self.tls(host, &settings.tls) != settings.tls);
         let aliases = self.hosts.aliases.iter().filter(|(_, alias)| special.contains(&alias.host));
         special.extend(aliases.map(|(name, _)| name.as_str()).collect::<Vec<_>>());
         let wildcards: Vec<&str> = special.iter().copied().filter(|host| host.is_empty() || host.starts_with('*')).collect();
@@ -154,7 +150,7 @@ impl<'a> Servers<'a> {
             chosen.keys().copied().chain([""]).chain(special.iter().copied()).chain(below_wildcards).collect();
         for name in names {
             let redirects = self.hosts.aliases.get(name).is_some_and(|alias| alias.redirects);
-            let host = self.hosts.closest(name).filter(|_| !redirects);
+            let host = if redirects { None } else { self.hosts.closest(name) };
             let mut listener = Listener {
                 hostname: name.to_owned(),
                 certificates: served(&chosen, name).and_then(|offer| offer.certificate.clone()).into_iter().collect(),
@@ -191,7 +187,7 @@ impl<'a> Servers<'a> {
             code: settings.handling.https_redirect_code.unwrap_or(308),
             keeps_query: false,
         };
-        let alias_host = |name: &str| {
+        let alias_hosts = names.into_iter().map(|name| {
             let redirects = self.hosts.aliases[name].redirects;
             let rules = if redirects { vec![decider.rule_with(vec![redirect.clone()])] } else { host.rules.clone() };
             Host {
@@ -201,9 +197,15 @@ impl<'a> Servers<'a> {
                 rules,
                 holder: host.holder.clone(),
             }
-        };
-        names.into_iter().map(alias_host).collect()
+        });
+        alias_hosts.collect()
     }
+}
+
+/// Whether the Ingress asks for a protection that the gateway cannot apply to a connection that it passes through.
+fn has_protection_that_needs_http(reader: &Reader<'_>) -> bool {
+    let options = &reader.options;
+    options.is_closed || options.closes_hosts || options.host.clients.is_some() || !options.access.authentication.is_empty()
 }
 
 /// Unlike ingress-nginx, the gateway applies the source ranges to these connections.

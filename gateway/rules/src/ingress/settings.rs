@@ -10,7 +10,7 @@ use crate::{
     annotations::{Annotations, Problem, items, template},
     backends::{PortReference, upstream},
     error::{AnnotationError, FrontError, ValueError},
-    inputs::{Inputs, Named},
+    inputs::{Inputs, NamedCertificate},
     patterns::regex,
     proxies,
     table::{Compression, Filter, Handling, HeaderChanges, ListenerTls, TextMatch, TrustedProxies, Upstream, changeable_header},
@@ -39,11 +39,11 @@ pub struct Settings<'a> {
     pub is_closed: bool,
     pub proxies: TrustedProxies,
     pub tls: ListenerTls,
-    pub default_certificate: Option<Named>,
+    pub default_certificate: Option<NamedCertificate>,
     pub default_backend: Option<Upstream>,
     /// They come first in each rule.
     pub blocks: Vec<Filter>,
-    /// They come before those of the annotations.
+    /// They come before the header changes from annotations.
     pub header_changes: Vec<Filter>,
     pub handling: Handling,
     pub limit_codes: [Option<u16>; 2],
@@ -71,11 +71,11 @@ pub fn config_map(class: &IngressClass) -> Result<Option<ObjectKey>, FrontError>
 }
 
 impl<'a> Settings<'a> {
-    pub fn of(class: &IngressClass, inputs: &'a Inputs) -> (Settings<'a>, Vec<Problem>) {
+    pub fn for_class(class: &IngressClass, inputs: &'a Inputs) -> (Settings<'a>, Vec<Problem>) {
         static NONE: BTreeMap<String, String> = BTreeMap::new();
         let key = config_map(class).ok().flatten();
         let entries = key.as_ref().map_or(Ok(&NONE), |key| inputs.config_maps.entries(key));
-        let mut keys = Annotations::of_settings(entries.as_deref().unwrap_or(&NONE));
+        let mut keys = Annotations::of_settings(entries.as_ref().copied().unwrap_or(&NONE));
         let mut settings = Settings::read(&mut keys, key.as_ref().map_or("", |key| &key.namespace), inputs);
         let mut problems = keys.finish();
         // The ConfigMap may have the only protection of the routes.

@@ -44,12 +44,18 @@ impl Snippet {
         Ok(snippet)
     }
 
-    pub fn filters(self) -> impl Iterator<Item = Filter> {
-        let request = (!self.request.is_empty()).then_some(Filter::SetRequestHeaders(self.request));
-        let response = (!self.response.is_empty()).then_some(Filter::SetResponseHeaders(self.response));
-        let added =
-            (!self.added.is_empty()).then(|| Filter::ResponseHeaders(HeaderChanges { add: self.added, ..Default::default() }));
-        request.into_iter().chain(response).chain(added)
+    pub fn filters(self) -> Vec<Filter> {
+        let mut filters = Vec::new();
+        if !self.request.is_empty() {
+            filters.push(Filter::SetRequestHeaders(self.request));
+        }
+        if !self.response.is_empty() {
+            filters.push(Filter::SetResponseHeaders(self.response));
+        }
+        if !self.added.is_empty() {
+            filters.push(Filter::ResponseHeaders(HeaderChanges { add: self.added, ..Default::default() }));
+        }
+        filters
     }
 }
 

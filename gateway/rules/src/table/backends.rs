@@ -50,7 +50,7 @@ pub struct Upstream {
     pub is_http2: bool,
     pub tls: Option<Box<BackendTls>>,
     pub prefers_zone: bool,
-    /// Its endpoints are the addresses of a name, and not those of the Service.
+    /// Its endpoints are the addresses of a name, and not the Service's endpoints.
     #[serde(default, skip_serializing_if = "is_default")]
     pub external: Option<Box<External>>,
     /// A URL or an external name has chosen it, so it must not lead to a node, a master or a metadata service.

@@ -24,7 +24,7 @@ pub fn changeable_header(name: &str) -> Result<String, ValueError> {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Filter {
-    /// Answers with this code.
+    /// Responds with this code.
     Refuse(u16),
     /// For the requests whose host one of these [`covers`](super::covers).
     HttpsRedirect(Vec<String>),
@@ -47,7 +47,7 @@ pub enum Filter {
         share: u32,
         of: u32,
     },
-    /// Answers 403 if the header matches.
+    /// Responds with 403 if the header matches.
     DenyHeader(String, Vec<TextMatch>),
     ClientCertificate(ClientCheck),
     AuthRequest(Box<AuthRequest>),

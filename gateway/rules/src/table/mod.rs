@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{backends::*, filters::*, tls::*};
 
-/// What ingress-nginx answers for a route that does not work.
+/// What ingress-nginx returns for a route that does not work.
 pub const UNAVAILABLE: u16 = 503;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -129,7 +129,7 @@ pub struct Rule {
     pub actual: Option<Box<Rule>>,
 }
 
-/// Settings that are the same for most rules. The defaults are those of the Gateway API.
+/// Settings that are the same for most rules. The defaults follow the Gateway API.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Handling {
@@ -171,7 +171,7 @@ impl Rule {
         Rule { source, matches, filters: vec![Filter::Refuse(code)], ..Rule::default() }
     }
 
-    /// With those of its backends.
+    /// Includes the filters of its backends.
     pub fn all_filters(&self) -> impl Iterator<Item = &Filter> {
         self.filters.iter().chain(self.backends.iter().flat_map(|backend| &backend.filters))
     }
@@ -234,7 +234,7 @@ impl Item {
     }
 }
 
-/// Whether a name, or a name with a wildcard, is among those of `pattern`.
+/// Whether a name, or a name with a wildcard, is among the names that `pattern` matches.
 pub fn covers(pattern: &str, name: &str) -> bool {
     pattern.is_empty() || pattern == name || pattern.strip_prefix('*').is_some_and(|suffix| name.ends_with(suffix))
 }

@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout};
 use trireme_gateway_rules::table::{Handling, changeable_header};
 
 use super::{
-    auth_request::{Asking, failure, unreachable},
+    auth_request::{RoutedRequest, failure, unreachable},
     download::Content,
     effects::Effects,
     forward::Forward,
@@ -45,7 +45,7 @@ const GRPC_PREFIX_BYTES: usize = 5;
 
 pub async fn check(
     auth: &ExternalAuth,
-    asking: Asking<'_>,
+    routed: RoutedRequest<'_>,
     head: &mut Parts,
     payload: &mut Payload,
     effects: &mut Effects<'_>,
@@ -54,8 +54,8 @@ pub async fn check(
     if auth.settings.body_limit_bytes > 0 {
         let limit_bytes = auth.settings.body_limit_bytes.min(BODY_LIMIT_BYTES);
         let buffering =
-            Buffering { memory_bytes: limit_bytes, limit_bytes, pause_limit: asking.timeouts.send.map(Duration::from_millis) };
-        payload.buffer(&buffering, &asking.client.context).await?;
+            Buffering { memory_bytes: limit_bytes, limit_bytes, pause_limit: routed.timeouts.send.map(Duration::from_millis) };
+        payload.buffer(&buffering, &routed.client.context).await?;
         if !payload.is_whole() || payload.size_hint().lower() > limit_bytes {
             return Err(StatusCode::PAYLOAD_TOO_LARGE.into());
         }
@@ -63,22 +63,22 @@ pub async fn check(
     }
     if auth.settings.is_grpc {
         let size = payload.size_hint().exact().and_then(|bytes| bytes.try_into().ok()).unwrap_or(-1);
-        check_by_grpc(auth, asking, head, body, size, effects).await
+        check_by_grpc(auth, routed, head, body, size, effects).await
     } else {
-        check_by_http(auth, asking, head, body).await
+        check_by_http(auth, routed, head, body).await
     }
 }
 
 async fn ask(
     auth: &ExternalAuth,
-    asking: Asking<'_>,
+    routed: RoutedRequest<'_>,
     mut head: Parts,
     body: Bytes,
 ) -> Result<(response::Parts, Collected<Bytes>), Refusal> {
-    asking.hops.write(&mut head.headers);
+    routed.hops.write(&mut head.headers);
     head.headers.insert(CONTENT_LENGTH, body.len().into());
     let handling = Handling::default();
-    let mut forward = Forward::new(&asking.client.context, &auth.pool, asking.timeouts, &handling, Instant::now());
+    let mut forward = Forward::new(&routed.client.context, &auth.pool, routed.timeouts, &handling, Instant::now());
     let exchange = async {
         let (head, body) =
             forward.send(head, &mut Payload::of_bytes(&body), &mut None).await.map_err(unreachable)?.response.into_parts();
@@ -87,17 +87,17 @@ async fn ask(
     timeout(TIMEOUT, exchange).await.map_err(|_| failure("it has not answered in time"))?
 }
 
-async fn check_by_http(auth: &ExternalAuth, asking: Asking<'_>, head: &mut Parts, body: Bytes) -> Result<(), Refusal> {
+async fn check_by_http(auth: &ExternalAuth, routed: RoutedRequest<'_>, head: &mut Parts, body: Bytes) -> Result<(), Refusal> {
     let settings = &auth.settings;
-    let (mut question, ()) = Request::new(()).into_parts();
-    question.method = head.method.clone();
-    question.uri = Uri::try_from(format!("{}{}", settings.path_prefix, asking.facts.path_and_query())).map_err(failure)?;
+    let (mut auth_head, ()) = Request::new(()).into_parts();
+    auth_head.method = head.method.clone();
+    auth_head.uri = Uri::try_from(format!("{}{}", settings.path_prefix, routed.facts.path_and_query())).map_err(failure)?;
     for (name, value) in &head.headers {
         if ALWAYS_SENT.contains(name) || settings.request_headers.iter().any(|listed| listed == name.as_str()) {
-            question.headers.append(name, value.clone());
+            auth_head.headers.append(name, value.clone());
         }
     }
-    let (mut response, body) = ask(auth, asking, question, body).await?;
+    let (mut response, body) = ask(auth, routed, auth_head, body).await?;
     remove_hop_by_hop_of_response(&mut response.headers);
     response.headers.remove(CONTENT_LENGTH);
     if response.status.is_server_error() {
@@ -109,10 +109,12 @@ async fn check_by_http(auth: &ExternalAuth, asking: Asking<'_>, head: &mut Parts
         let headers = response.headers.iter().map(|(name, value)| (name.clone(), value.clone())).collect();
         return Err(Refusal { headers, body: Some(body.to_bytes()), ..status.into() });
     }
-    let listed: Vec<HeaderName> = settings.response_headers.iter().filter_map(|name| name.parse().ok()).collect();
-    // Without a list, the type of the server's own body must not become that of the client's.
-    let all = || response.headers.keys().filter(|name| **name != CONTENT_TYPE).cloned().collect();
-    for name in if listed.is_empty() { all() } else { listed } {
+    let mut copied: Vec<HeaderName> = settings.response_headers.iter().filter_map(|name| name.parse().ok()).collect();
+    if copied.is_empty() {
+        // The type of the server's own body must not replace the type of the client's body.
+        copied = response.headers.keys().filter(|name| **name != CONTENT_TYPE).cloned().collect();
+    }
+    for name in copied {
         if name != HOST && changeable_header(name.as_str()).is_ok() {
             remove_all_spellings(&mut head.headers, &name);
             for value in response.headers.get_all(&name) {
@@ -125,28 +127,31 @@ async fn check_by_http(auth: &ExternalAuth, asking: Asking<'_>, head: &mut Parts
 
 async fn check_by_grpc(
     auth: &ExternalAuth,
-    asking: Asking<'_>,
+    routed: RoutedRequest<'_>,
     head: &mut Parts,
     body: Bytes,
     size: i64,
     effects: &mut Effects<'_>,
 ) -> Result<(), Refusal> {
-    let message = check_request(auth, asking, &head.headers, body, size).encode_to_vec();
+    let message = check_request(auth, routed, &head.headers, body, size).encode_to_vec();
     let framed = [&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat();
-    let (mut question, ()) = Request::new(()).into_parts();
-    question.method = Method::POST;
-    question.uri = Uri::from_static("/envoy.service.auth.v3.Authorization/Check");
+    let (mut auth_head, ()) = Request::new(()).into_parts();
+    auth_head.method = Method::POST;
+    auth_head.uri = Uri::from_static("/envoy.service.auth.v3.Authorization/Check");
     for (name, value) in [(HOST, "authorization"), (CONTENT_TYPE, "application/grpc"), (TE, "trailers")] {
-        question.headers.insert(name, HeaderValue::from_static(value));
+        auth_head.headers.insert(name, HeaderValue::from_static(value));
     }
-    let (response, body) = ask(auth, asking, question, framed.into()).await?;
+    let (response, body) = ask(auth, routed, auth_head, framed.into()).await?;
     let code = body.trailers().unwrap_or(&response.headers).get("grpc-status").cloned();
     if response.status != StatusCode::OK || code.as_ref().is_none_or(|code| code != "0") {
         return Err(failure(format!("it has answered {} with the gRPC status {code:?}", response.status)));
     }
     let body = body.to_bytes();
-    let message =
-        body.get(GRPC_PREFIX_BYTES..).filter(|_| body[0] == 0).ok_or_else(|| failure("it has sent no plain message"))?;
+    let message = match body.get(GRPC_PREFIX_BYTES..) {
+        // The first byte says whether the message is compressed.
+        Some(message) if body[0] == 0 => message,
+        _ => return Err(failure("it has sent no plain message")),
+    };
     let verdict = messages::CheckResponse::decode(message).map_err(failure)?;
     if verdict.status.is_some_and(|status| status.code != 0) {
         let denied = verdict.denied_response.unwrap_or_default();
@@ -172,13 +177,22 @@ async fn check_by_grpc(
     Ok(())
 }
 
-fn check_request(auth: &ExternalAuth, asking: Asking<'_>, all: &HeaderMap, body: Bytes, size: i64) -> messages::CheckRequest {
-    let facts = asking.facts;
-    let text = |value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
+fn lossy_text(value: &HeaderValue) -> String {
+    String::from_utf8_lossy(value.as_bytes()).into_owned()
+}
+
+fn check_request(
+    auth: &ExternalAuth,
+    routed: RoutedRequest<'_>,
+    all: &HeaderMap,
+    body: Bytes,
+    size: i64,
+) -> messages::CheckRequest {
+    let facts = routed.facts;
     let listed = &auth.settings.request_headers;
     let mut headers = BTreeMap::new();
     for name in all.keys().filter(|name| listed.is_empty() || listed.iter().any(|listed| listed == name.as_str())) {
-        headers.insert(name.to_string(), all.get_all(name).iter().map(text).collect::<Vec<_>>().join(","));
+        headers.insert(name.to_string(), all.get_all(name).iter().map(lossy_text).collect::<Vec<_>>().join(","));
     }
     let (body, raw_body) =
         String::from_utf8(body.into()).map_or_else(|raw| (String::new(), raw.into_bytes()), |text| (text, Vec::new()));
@@ -186,7 +200,7 @@ fn check_request(auth: &ExternalAuth, asking: Asking<'_>, all: &HeaderMap, body:
         method: facts.method.to_string(),
         headers,
         path: facts.path_and_query(),
-        host: text(facts.client_host()),
+        host: lossy_text(facts.client_host()),
         scheme: facts.forwarded.scheme().to_owned(),
         size,
         protocol: format!("{:?}", facts.version),

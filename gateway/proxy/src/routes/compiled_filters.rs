@@ -45,7 +45,7 @@ pub enum CompiledFilter {
     RedirectTo { url: Template, status: StatusCode, keeps_query: bool },
     Rewrite { host: Option<HeaderValue>, path: Option<PathChange> },
     RewriteResponse { rewrites: Box<ResponseRewrites>, location: Option<(Template, Template)> },
-    Mirror { to: Arc<Pool>, share: u64, of: u64, turns: Sequence },
+    Mirror { to: Arc<Pool>, share: u64, of: u64, sequence: Sequence },
     MirrorTo { to: Box<Destination>, has_body: bool },
     ErrorPages(Box<ErrorPages>),
     Throttle { bytes_per_second: u64, after_bytes: u64 },
@@ -59,7 +59,9 @@ impl CompiledFilter {
             CompiledFilter::Refuse(_) => false,
             CompiledFilter::AllowSources(ranges) => ranges.iter().any(|range| range.contains(address)),
             CompiledFilter::DenySources(ranges) => !ranges.iter().any(|range| range.contains(address)),
-            CompiledFilter::AnyOf(lists) => lists.iter().any(|steps| steps.iter().all(|step| step.admits_connection(address))),
+            CompiledFilter::AnyOf(lists) => {
+                lists.iter().any(|filters| filters.iter().all(|filter| filter.admits_connection(address)))
+            }
             _ => true,
         }
     }
@@ -118,6 +120,10 @@ pub fn status(code: u16) -> StatusCode {
     StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
+fn parse_ranges(texts: &[String]) -> Option<Vec<IpCidr>> {
+    texts.iter().map(|text| text.parse().ok()).collect()
+}
+
 /// Compiles the filters of one rule.
 pub struct Compiler<'a> {
     pub pools: &'a mut Pools,
@@ -127,10 +133,10 @@ pub struct Compiler<'a> {
 
 impl Compiler<'_> {
     /// The leader has checked the filters. One that cannot be read nevertheless closes the rule.
-    pub fn steps(&mut self, filters: &[Filter]) -> Box<[CompiledFilter]> {
+    pub fn filters(&mut self, filters: &[Filter]) -> Box<[CompiledFilter]> {
         filters
             .iter()
-            .map(|filter| self.step(filter).unwrap_or(CompiledFilter::Refuse(StatusCode::INTERNAL_SERVER_ERROR)))
+            .map(|filter| self.filter(filter).unwrap_or(CompiledFilter::Refuse(StatusCode::INTERNAL_SERVER_ERROR)))
             .collect()
     }
 
@@ -138,46 +144,55 @@ impl Compiler<'_> {
         Template::new(text).inspect(|template| self.needs_headers |= template.needs_headers())
     }
 
-    fn step(&mut self, filter: &Filter) -> Option<CompiledFilter> {
-        let ranges = |texts: &[String]| texts.iter().map(|text| text.parse().ok()).collect::<Option<Vec<IpCidr>>>();
+    fn filter(&mut self, filter: &Filter) -> Option<CompiledFilter> {
         Some(match filter {
             Filter::Refuse(code) => CompiledFilter::Refuse(status(*code)),
             Filter::HttpsRedirect(hosts) => CompiledFilter::HttpsRedirect(hosts.clone()),
-            Filter::AllowSources(texts) => CompiledFilter::AllowSources(ranges(texts)?),
-            Filter::DenySources(texts) => CompiledFilter::DenySources(ranges(texts)?),
+            Filter::AllowSources(texts) => CompiledFilter::AllowSources(parse_ranges(texts)?),
+            Filter::DenySources(texts) => CompiledFilter::DenySources(parse_ranges(texts)?),
             Filter::DenyHeader(name, texts) => {
                 CompiledFilter::DenyHeader(name.parse().ok()?, texts.iter().map(Text::new).collect::<Option<_>>()?)
             }
             Filter::RateLimit(limit) => {
-                CompiledFilter::RateLimit { limit: Box::new(limit.clone()), exempt: ranges(&limit.exempt)? }
+                CompiledFilter::RateLimit { limit: Box::new(limit.clone()), exempt: parse_ranges(&limit.exempt)? }
             }
             Filter::Cors(cors) => CompiledFilter::Cors(Box::new(cors.clone())),
             Filter::BasicAuth(auth) => CompiledFilter::BasicAuth(Box::new(BasicAuth::new(auth))),
             Filter::ClientCertificate(check) => CompiledFilter::ClientCertificate {
                 check: Box::new(check.clone()),
                 subject: check.subject.as_deref().map(regex).transpose().ok()?,
-                error_page: self.optional_template(check.error_page.as_deref())?,
+                error_page: match &check.error_page {
+                    Some(text) => Some(self.template(text)?),
+                    None => None,
+                },
             },
             Filter::AuthRequest(auth) => CompiledFilter::AuthRequest(Box::new(self.auth_request(auth)?)),
             Filter::ExternalAuth(auth) => CompiledFilter::ExternalAuth(Box::new(ExternalAuth {
                 pool: self.pools.get(&auth.to),
                 settings: (**auth).clone(),
             })),
-            Filter::AnyOf(lists) => CompiledFilter::AnyOf(lists.iter().map(|filters| self.steps(filters)).collect()),
+            Filter::AnyOf(lists) => CompiledFilter::AnyOf(lists.iter().map(|filters| self.filters(filters)).collect()),
             Filter::BodyLimit(bytes) => CompiledFilter::BodyLimit(*bytes),
             Filter::RequestHeaders(changes) => CompiledFilter::RequestHeaders(Box::new(HeaderChanges::new(changes)?)),
             Filter::ResponseHeaders(changes) => CompiledFilter::ResponseHeaders(Box::new(HeaderChanges::new(changes)?)),
             Filter::SetRequestHeaders(headers) => CompiledFilter::SetRequestHeaders(self.headers(headers)?),
             Filter::SetResponseHeaders(headers) => CompiledFilter::SetResponseHeaders(self.headers(headers)?),
-            Filter::Redirect(redirect) => {
-                CompiledFilter::Redirect { redirect: Box::new(redirect.clone()), path: self.path_change(redirect.path.as_ref())? }
-            }
+            Filter::Redirect(redirect) => CompiledFilter::Redirect {
+                redirect: Box::new(redirect.clone()),
+                path: match &redirect.path {
+                    Some(change) => Some(self.path_change(change)?),
+                    None => None,
+                },
+            },
             Filter::RedirectTo { url, code, keeps_query } => {
                 CompiledFilter::RedirectTo { url: self.template(url)?, status: status(*code), keeps_query: *keeps_query }
             }
             Filter::Rewrite { hostname, path } => CompiledFilter::Rewrite {
                 host: hostname.as_ref().map(HeaderValue::try_from).transpose().ok()?,
-                path: self.path_change(path.as_ref())?,
+                path: match path {
+                    Some(change) => Some(self.path_change(change)?),
+                    None => None,
+                },
             },
             Filter::RewriteResponse(rewrites) => {
                 let location = match &rewrites.location {
@@ -190,7 +205,7 @@ impl Compiler<'_> {
                 to: self.pools.get(to),
                 share: (*share).into(),
                 of: (*of).into(),
-                turns: Sequence::default(),
+                sequence: Sequence::default(),
             },
             Filter::MirrorTo { to, has_body } => {
                 CompiledFilter::MirrorTo { to: Box::new(self.destination(to)?), has_body: *has_body }
@@ -206,17 +221,11 @@ impl Compiler<'_> {
         })
     }
 
-    /// The outer `None` is a failure, here and below.
-    fn optional_template(&mut self, text: Option<&str>) -> Option<Option<Template>> {
-        text.map_or(Some(None), |text| self.template(text).map(Some))
-    }
-
-    fn path_change(&mut self, change: Option<&table::PathChange>) -> Option<Option<PathChange>> {
+    fn path_change(&mut self, change: &table::PathChange) -> Option<PathChange> {
         Some(match change {
-            None => None,
-            Some(table::PathChange::Whole(path)) => Some(PathChange::Whole(path.clone())),
-            Some(table::PathChange::Prefix(path)) => Some(PathChange::Prefix(path.clone())),
-            Some(table::PathChange::Template(text)) => Some(PathChange::Template(self.template(text)?)),
+            table::PathChange::Whole(path) => PathChange::Whole(path.clone()),
+            table::PathChange::Prefix(path) => PathChange::Prefix(path.clone()),
+            table::PathChange::Template(text) => PathChange::Template(self.template(text)?),
         })
     }
 
@@ -244,7 +253,10 @@ impl Compiler<'_> {
             method: auth.method.parse().ok()?,
             headers: self.headers(&auth.headers)?,
             response_headers: auth.response_headers.iter().map(|name| name.parse().ok()).collect::<Option<_>>()?,
-            sign_in: self.optional_template(auth.sign_in.as_deref())?,
+            sign_in: match &auth.sign_in {
+                Some(text) => Some(self.template(text)?),
+                None => None,
+            },
             always_sets_cookies: auth.always_sets_cookies,
             cache,
         })

@@ -13,7 +13,7 @@ use trireme_gateway_rules::table::{Redirect, covers};
 use trireme_primitives::ip_cidr::IpCidr;
 
 use super::{
-    auth_request::{self, Asking},
+    auth_request::{self, RoutedRequest},
     client_check,
     effects::Effects,
     external_auth,
@@ -26,58 +26,59 @@ use crate::{
     routes::{CompiledFilter, Rule, Text, status},
 };
 
-/// Certificate authorities ask for it without TLS, before there is a certificate.
+/// ACME CAs request this path without TLS, before there is a certificate.
 const ACME_PATH: &str = "/.well-known/acme-challenge/";
 
-pub struct Filtered<'a, 'r> {
+pub struct FilterChain<'a, 'r> {
     pub rule: &'r Rule,
-    pub asking: Asking<'a>,
+    pub routed: RoutedRequest<'a>,
     pub head: &'a mut Parts,
     pub payload: &'a mut Payload,
     pub effects: &'a mut Effects<'r>,
-    /// Its place among the client's running requests.
+    /// Counts the request among the client's running requests, for the rate limit.
     pub running: &'a mut Option<Running>,
 }
 
-impl<'r> Filtered<'_, 'r> {
-    pub async fn run(&mut self, steps: &'r [CompiledFilter]) -> Result<(), Refusal> {
-        for step in steps {
-            self.effects.note(step, self.asking.facts, &self.head.headers);
+impl<'r> FilterChain<'_, 'r> {
+    pub async fn run(&mut self, filters: &'r [CompiledFilter]) -> Result<(), Refusal> {
+        for filter in filters {
+            self.effects.note(filter, self.routed.facts, &self.head.headers);
         }
-        let password = steps.iter().any(is_basic_auth).then(|| self.head.headers.get(AUTHORIZATION).cloned());
-        self.run_in_order(steps).await?;
+        let has_basic_auth = filters.iter().any(is_basic_auth);
+        let password = if has_basic_auth { self.head.headers.get(AUTHORIZATION).cloned() } else { None };
+        self.run_in_order(filters).await?;
         // As in ingress-nginx, the backend does not learn the password. An authentication server may have replaced it.
-        if password.is_some_and(|password| self.head.headers.get(AUTHORIZATION) == password.as_ref()) {
+        if has_basic_auth && self.head.headers.get(AUTHORIZATION) == password.as_ref() {
             self.head.headers.remove(AUTHORIZATION);
         }
         Ok(())
     }
 
-    async fn run_in_order(&mut self, steps: &'r [CompiledFilter]) -> Result<(), Refusal> {
-        for step in steps {
-            match step {
+    async fn run_in_order(&mut self, filters: &'r [CompiledFilter]) -> Result<(), Refusal> {
+        for filter in filters {
+            match filter {
                 CompiledFilter::BasicAuth(_)
                 | CompiledFilter::AuthRequest(_)
                 | CompiledFilter::ExternalAuth(_)
-                | CompiledFilter::AnyOf(_) => self.authenticate(step).await?,
-                _ => self.take(step)?,
+                | CompiledFilter::AnyOf(_) => self.authenticate(filter).await?,
+                _ => self.run_immediate(filter)?,
             }
         }
         Ok(())
     }
 
-    /// The steps that may have to wait. Their large futures are boxed, so that other requests do not pay for them.
-    fn authenticate(&mut self, step: &'r CompiledFilter) -> BoxFuture<'_, Result<(), Refusal>> {
+    /// The filters that may have to wait. Their large futures are boxed, so that other requests do not pay for them.
+    fn authenticate(&mut self, filter: &'r CompiledFilter) -> BoxFuture<'_, Result<(), Refusal>> {
         Box::pin(async move {
-            match step {
+            match filter {
                 CompiledFilter::BasicAuth(auth) if !auth.accepts(&self.head.headers).await => {
                     Err(Refusal::with_header(StatusCode::UNAUTHORIZED, header::WWW_AUTHENTICATE, auth.challenge.clone()))
                 }
                 CompiledFilter::AuthRequest(auth) => {
-                    auth_request::check(auth, self.asking, &mut self.head.headers, self.effects).await
+                    auth_request::check(auth, self.routed, &mut self.head.headers, self.effects).await
                 }
                 CompiledFilter::ExternalAuth(auth) => {
-                    external_auth::check(auth, self.asking, self.head, self.payload, self.effects).await
+                    external_auth::check(auth, self.routed, self.head, self.payload, self.effects).await
                 }
                 CompiledFilter::AnyOf(lists) => self.pass_any(lists).await,
                 _ => Ok(()),
@@ -88,12 +89,12 @@ impl<'r> Filtered<'_, 'r> {
     /// As in nginx, a refusal that offers a way in comes before 403, and a failure ends the search.
     async fn pass_any(&mut self, lists: &'r [Box<[CompiledFilter]>]) -> Result<(), Refusal> {
         let mut refusal = Refusal::from(StatusCode::FORBIDDEN);
-        for (position, steps) in lists.iter().enumerate() {
-            match self.run_in_order(steps).await {
+        for (position, filters) in lists.iter().enumerate() {
+            match self.run_in_order(filters).await {
                 Ok(()) => {
                     // The client must not speak for the servers that were not asked.
-                    for step in lists[position + 1..].iter().flatten() {
-                        if let CompiledFilter::AuthRequest(auth) = step {
+                    for filter in lists[position + 1..].iter().flatten() {
+                        if let CompiledFilter::AuthRequest(auth) = filter {
                             auth_request::remove_claims(auth, &mut self.head.headers);
                         }
                     }
@@ -102,7 +103,9 @@ impl<'r> Filtered<'_, 'r> {
                 Err(other) if other.status == StatusCode::FORBIDDEN => {}
                 Err(other) if other.status.is_server_error() => return Err(other),
                 Err(mut other) => {
-                    other.headers.extend(refusal.headers.into_iter().filter(|_| other.status == refusal.status));
+                    if other.status == refusal.status {
+                        other.headers.extend(refusal.headers);
+                    }
                     refusal = other;
                 }
             }
@@ -110,14 +113,15 @@ impl<'r> Filtered<'_, 'r> {
         Err(refusal)
     }
 
-    fn take(&mut self, step: &'r CompiledFilter) -> Result<(), Refusal> {
-        let facts = self.asking.facts;
+    /// Runs a filter that never has to wait.
+    fn run_immediate(&mut self, filter: &'r CompiledFilter) -> Result<(), Refusal> {
+        let facts = self.routed.facts;
         let client = facts.forwarded.address;
-        match step {
+        match filter {
             CompiledFilter::Refuse(code) => {
                 return Err(Refusal::because(*code, "the route is closed; see its events or its status"));
             }
-            CompiledFilter::AllowSources(_) | CompiledFilter::DenySources(_) if !step.admits_connection(client) => {
+            CompiledFilter::AllowSources(_) | CompiledFilter::DenySources(_) if !filter.admits_connection(client) => {
                 return Err(StatusCode::FORBIDDEN.into());
             }
             CompiledFilter::DenyHeader(name, texts) if texts.iter().any(|text| self.has_header(name, text)) => {
@@ -132,7 +136,7 @@ impl<'r> Filtered<'_, 'r> {
                 })?);
             }
             CompiledFilter::ClientCertificate { check, subject, error_page } => {
-                let server_name = self.asking.client.server_name.as_deref();
+                let server_name = self.routed.client.server_name.as_deref();
                 client_check::check(check, subject.as_ref(), error_page.as_ref(), server_name, facts, &mut self.head.headers)?;
             }
             CompiledFilter::HttpsRedirect(hosts) if self.needs_https(hosts) => {
@@ -151,14 +155,14 @@ impl<'r> Filtered<'_, 'r> {
                     return Err(StatusCode::NO_CONTENT.into());
                 }
             }
-            _ => self.change_request(step)?,
+            _ => self.change_request(filter)?,
         }
         Ok(())
     }
 
-    fn change_request(&mut self, step: &'r CompiledFilter) -> Result<(), Refusal> {
-        let facts = self.asking.facts;
-        match step {
+    fn change_request(&mut self, filter: &'r CompiledFilter) -> Result<(), Refusal> {
+        let facts = self.routed.facts;
+        match filter {
             CompiledFilter::BodyLimit(bytes) => self.effects.body_limit = Some(*bytes),
             CompiledFilter::RequestHeaders(changes) => changes.apply(&mut self.head.headers),
             CompiledFilter::SetRequestHeaders(headers) => headers.fill(facts).apply(&mut self.head.headers),
@@ -172,7 +176,7 @@ impl<'r> Filtered<'_, 'r> {
                         target.ok_or_else(|| Refusal::because(StatusCode::BAD_REQUEST, "the rewritten path is invalid"))?;
                 }
             }
-            CompiledFilter::Mirror { to, share, of, turns } if turns.next_below(*of) < *share => {
+            CompiledFilter::Mirror { to, share, of, sequence } if sequence.next_below(*of) < *share => {
                 self.effects.mirrors.push(Mirror { pool: to.clone(), uri: None, host: None, has_body: true });
             }
             CompiledFilter::MirrorTo { to, has_body } => {
@@ -196,14 +200,14 @@ impl<'r> Filtered<'_, 'r> {
     }
 
     fn needs_https(&self, hosts: &[String]) -> bool {
-        let facts = self.asking.facts;
+        let facts = self.routed.facts;
         let is_meant = !facts.forwarded.is_secure && hosts.iter().any(|host| covers(host, facts.hostname));
         is_meant && !facts.path.key.starts_with(ACME_PATH)
     }
 }
 
-fn is_basic_auth(step: &CompiledFilter) -> bool {
-    match step {
+fn is_basic_auth(filter: &CompiledFilter) -> bool {
+    match filter {
         CompiledFilter::AnyOf(lists) => lists.iter().flatten().any(is_basic_auth),
         other => matches!(other, CompiledFilter::BasicAuth(_)),
     }
