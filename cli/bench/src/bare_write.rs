@@ -59,15 +59,16 @@ fn measure(dir: &Path, writes: u32) -> io::Result<Vec<Duration>> {
         scope.spawn(|| follow(&[first, to_client], first_log?));
         scope.spawn(|| follow(&[second], second_log?));
         let client = [client];
-        let write = |_| {
+        let mut latencies = Vec::new();
+        for _ in 0..writes {
             let sent = stopwatch::now();
             send(&client[0], PROPOSE)?;
             receive(&client)?;
             let latency = stopwatch::now() - sent;
             thread::sleep(PERIOD.saturating_sub(latency));
-            Ok(latency)
-        };
-        (0..writes).map(write).collect()
+            latencies.push(latency);
+        }
+        Ok(latencies)
     })
 }
 
@@ -78,7 +79,9 @@ fn lead(followers: [TcpStream; 2], mut log: File) -> io::Result<()> {
     loop {
         match receive(&followers)? {
             (_, PROPOSE) => {
-                followers.iter().try_for_each(|follower| send(follower, APPEND))?;
+                for follower in &followers {
+                    send(follower, APPEND)?;
+                }
                 append(&mut log)?;
             }
             (follower, _) => {

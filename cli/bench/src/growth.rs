@@ -1,4 +1,4 @@
-//! How the masters' processor time grows with the number of CustomResourceDefinitions, namespaces and endpoints of one Service.
+//! How the masters' CPU time grows with the number of CustomResourceDefinitions, namespaces and endpoints of one Service.
 //!
 //! Each size gets a new cluster. Objects are created one after another, so that the masters can batch nothing for them. The time
 //! is counted until the controllers have finished, less what the idle cluster uses in as much time.
@@ -15,8 +15,8 @@ use tokio::time::sleep;
 use trireme_output::say;
 
 use crate::{
+    cpu::cpu_seconds,
     measured_cluster::{MeasuredCluster, binary},
-    processor::cpu_seconds,
     stopwatch::now,
 };
 
@@ -65,7 +65,7 @@ pub fn run(args: &GrowthArgs) -> Result<()> {
         let measure = |size: usize| {
             let dir = std::env::temp_dir().join(format!("trireme-bench-{}", std::process::id()));
             let cluster = MeasuredCluster::start(binary(args.binary.as_ref())?, dir, args.port_base, 0, "none")?;
-            runtime.block_on(processor_seconds(&cluster, subject, size))
+            runtime.block_on(measure_cpu_seconds(&cluster, subject, size))
         };
         let small = subject.small_size();
         let large = 10 * subject.small_size();
@@ -76,7 +76,7 @@ pub fn run(args: &GrowthArgs) -> Result<()> {
     Ok(())
 }
 
-async fn processor_seconds(cluster: &MeasuredCluster, subject: Subject, size: usize) -> Result<f64> {
+async fn measure_cpu_seconds(cluster: &MeasuredCluster, subject: Subject, size: usize) -> Result<f64> {
     let masters: Vec<Pid> = cluster.wait_until_healthy()?.iter().filter_map(|it| it.process.pid).map(Pid::from_raw).collect();
     let used = || masters.iter().copied().map(cpu_seconds).sum::<Result<f64>>();
     let client = cluster.client().await?;
@@ -145,15 +145,19 @@ async fn count_finished(client: &Client, subject: Subject) -> Result<usize> {
         Subject::Endpoints => "/apis/discovery.k8s.io/v1/endpointslices?labelSelector=kubernetes.io/service-name%3Dgrowth",
     };
     let list: Value = client.request(Request::get(path).body(Vec::new())?).await?;
-    let count = |item: &Value| match subject {
+    Ok(list["items"].as_array().into_iter().flatten().map(|item| count_in(item, subject)).sum())
+}
+
+/// How many of the created objects one item of the list accounts for.
+fn count_in(item: &Value, subject: Subject) -> usize {
+    match subject {
         Subject::Crds => {
             let mut conditions = item["status"]["conditions"].as_array().into_iter().flatten();
             usize::from(conditions.any(|it| it["type"] == "Established" && it["status"] == "True"))
         }
         Subject::Namespaces => usize::from(item["metadata"]["namespace"].as_str().is_some_and(|it| it.starts_with("growth"))),
         Subject::Endpoints => item["endpoints"].as_array().map_or(0, Vec::len),
-    };
-    Ok(list["items"].as_array().into_iter().flatten().map(count).sum())
+    }
 }
 
 async fn send(client: &Client, method: Method, path: &str, body: &Value) -> Result<()> {

@@ -9,6 +9,7 @@ mod api;
 mod bare_write;
 mod cluster;
 mod compare_etcd;
+mod cpu;
 mod curl;
 mod dns;
 mod gateway;
@@ -19,7 +20,6 @@ mod measure;
 mod measured_cluster;
 mod memory;
 mod pods;
-mod processor;
 mod pull;
 mod scale;
 mod scheduler;
@@ -80,7 +80,7 @@ pub fn run(args: BenchArgs) -> BoxFuture<'static, anyhow::Result<()>> {
 }
 
 async fn dispatch(args: BenchArgs) -> anyhow::Result<()> {
-    // One thread, so that the client takes little processor time from the servers.
+    // One thread, so that the client takes little CPU time from the servers.
     let benchmark = move || {
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the async runtime")?;

@@ -93,7 +93,7 @@ impl MeasuredCluster {
         trireme_controlloop::client::kubeconfig::connect(&Config::from_custom_kubeconfig(kubeconfig, &options).await?)
     }
 
-    /// Waits until every master answers and one of them leads.
+    /// Waits until every master responds and one of them leads.
     pub fn wait_until_healthy(&self) -> Result<Vec<MasterStatus>> {
         let started = now();
         loop {
@@ -118,10 +118,10 @@ impl Drop for MeasuredCluster {
     }
 }
 
-/// Every master runs and answers, and exactly one leads.
+/// Every master runs and responds, and exactly one leads.
 fn is_healthy(masters: &[MasterStatus]) -> bool {
-    let all_answer = masters.iter().all(|master| master.process.pid.is_some() && master.role.is_some());
-    all_answer && masters.iter().filter(|master| master.is_leader()).count() == 1
+    let all_respond = masters.iter().all(|master| master.process.pid.is_some() && master.role.is_some());
+    all_respond && masters.iter().filter(|master| master.is_leader()).count() == 1
 }
 
 #[cfg(test)]
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_is_healthy_when_all_masters_answer_and_one_leads() {
+    fn a_cluster_is_healthy_when_all_masters_respond_and_one_leads() {
         assert!(is_healthy(&masters([Some("follower"), Some("leader"), Some("follower")])));
         assert!(!is_healthy(&masters([None, Some("leader"), Some("follower")])));
         assert!(!is_healthy(&masters([Some("follower"); 3])));

@@ -128,7 +128,7 @@ pub async fn run(namespace: &Namespace, form: Form, count: u64) -> Result<Figure
 
 /// Runs one round in which `listers` clients list at once, while a node on each server renews its Lease.
 ///
-/// The operations are the lists, but the latencies are those of the heartbeats. Lists may fail here, because a server may shed
+/// The operations are the lists, but the latencies are the heartbeats'. Lists may fail here, because a server may shed
 /// them to protect the heartbeats.
 pub async fn run_with_heartbeats(namespace: &Namespace, listers: usize) -> Result<Figures> {
     let Namespace { target, pods, leases, .. } = namespace;
@@ -181,7 +181,9 @@ mod tests {
         ] {
             for size in [1, 7, END_BYTES + 1, page.len()] {
                 let mut response = Skimmed::default();
-                page.as_bytes().chunks(size).for_each(|chunk| response.push(chunk));
+                for chunk in page.as_bytes().chunks(size) {
+                    response.push(chunk);
+                }
                 assert_eq!((response.bytes, response.continue_token().as_deref()), (page.len(), token));
             }
         }

@@ -71,8 +71,10 @@ fn loads(args: &ApiArgs) -> Vec<Load> {
             add(format!("bind-{name}"), 0, Work::Bind { placement, nodes });
         }
     }
-    for (name, rules) in RULES.into_iter().filter(|_| args.admission) {
-        add(format!("admission-{name}"), 0, Work::Admission(rules));
+    if args.admission {
+        for (name, rules) in RULES {
+            add(format!("admission-{name}"), 0, Work::Admission(rules));
+        }
     }
     for &pods in &args.pods {
         add(format!("memory-{pods}"), pods, Work::Memory);
@@ -120,8 +122,13 @@ async fn clean_up(namespaces: &[Namespace]) -> Result<()> {
 }
 
 async fn run_rounds(load: &Load, namespaces: &[Namespace], args: &ApiArgs, report: &mut Report) -> Result<()> {
-    for namespace in namespaces.iter().filter(|_| load.pods > 0) {
-        namespace.resize_pods(load.pods.into()).await.with_context(|| format!("creating pods in {}", namespace.target.name))?;
+    if load.pods > 0 {
+        for namespace in namespaces {
+            namespace
+                .resize_pods(load.pods.into())
+                .await
+                .with_context(|| format!("creating pods in {}", namespace.target.name))?;
+        }
     }
     let mut rounds = vec![Vec::new(); namespaces.len()];
     for round in 1..=args.rounds {

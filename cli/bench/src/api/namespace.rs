@@ -127,13 +127,13 @@ pub struct Namespace {
     pub leases: Collection,
     /// They name a scheduler that does not exist, so they never run.
     pub pods: Collection,
-    /// Their names start with that of the namespace. A taint keeps other pods away.
+    /// Their names start with the namespace's name. A taint keeps other pods away.
     pub nodes: Collection,
     /// They fit only these nodes.
     pub pods_to_bind: Collection,
     pub pods_to_spread: Collection,
     pub service_accounts: Collection,
-    /// The names of these four start with that of the namespace, too.
+    /// The names of these four start with the namespace's name, too.
     pub node_leases: Collection,
     pub webhooks: Collection,
     pub policies: Collection,

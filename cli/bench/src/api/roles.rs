@@ -51,7 +51,9 @@ pub async fn read(namespace: &Namespace, roles: u64, duration: Duration) -> Resu
     for (figure, histogram, share) in PERCENTILES {
         let earlier = checks_by_bound(&before, histogram)?;
         let mut checks = checks_by_bound(&after, histogram)?;
-        checks.iter_mut().for_each(|(bound, count)| *count -= earlier.get(bound).unwrap_or(&0.0));
+        for (bound, count) in &mut checks {
+            *count -= earlier.get(bound).unwrap_or(&0.0);
+        }
         let total = checks.values().last().copied().unwrap_or_default();
         figures.extend(checks.iter().find(|(_, count)| **count >= total * share).map(|(bound, _)| (figure, *bound as f64)));
     }
@@ -59,7 +61,7 @@ pub async fn read(namespace: &Namespace, roles: u64, duration: Duration) -> Resu
     Ok(figures)
 }
 
-/// Deletes a binding at each server in turn. A latency is the time from that answer until all servers refuse new requests.
+/// Deletes a binding at each server in turn. A latency is the time from that response until all servers refuse new requests.
 pub async fn revoke(namespace: &Namespace, roles: u64, duration: Duration) -> Result<Figures> {
     let Namespace { target, role_bindings, .. } = namespace;
     namespace.resize_roles(roles).await?;
@@ -71,12 +73,15 @@ pub async fn revoke(namespace: &Namespace, roles: u64, duration: Duration) -> Re
     let path = format!("{}?resourceVersion=0", namespace.config_maps.path);
     let started = Instant::now();
     let mut latencies = load::latencies();
-    for turn in (0..writers.len()).cycle().take_while(|_| started.elapsed() < duration) {
+    for writer in (0..writers.len()).cycle() {
+        if started.elapsed() >= duration {
+            break;
+        }
         try_join_all(readers.iter_mut().map(|client| wait_for(client, &path, StatusCode::OK))).await?;
-        writers[turn].send(Method::DELETE, &role_bindings.object_path(0), "").await?;
+        writers[writer].send(Method::DELETE, &role_bindings.object_path(0), "").await?;
         let delays = try_join_all(readers.iter_mut().map(|client| wait_for(client, &path, StatusCode::FORBIDDEN))).await?;
         latencies.saturating_record(load::micros(delays.into_iter().max().unwrap_or_default()));
-        role_bindings.create_one(&mut writers[turn], 0).await?;
+        role_bindings.create_one(&mut writers[writer], 0).await?;
     }
     Ok(Measurement::since(started, latencies).figures())
 }

@@ -9,13 +9,13 @@ use tower::{BoxError, Layer, ServiceExt};
 
 use super::client::Client;
 use crate::{
+    cpu::cpu_seconds,
     measure::{
         connection::Connection,
         load::Measurement,
         report::{Figure, Figures},
     },
     memory::resident_kib,
-    processor::cpu_seconds,
 };
 
 /// Servers allow at least 100 requests at a time on one connection.

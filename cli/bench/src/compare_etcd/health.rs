@@ -11,7 +11,7 @@ const SERVING_TIMEOUT: Duration = Duration::from_secs(300);
 const REQUEST_TIMEOUT_SECONDS: u32 = 5;
 const POLL: Duration = Duration::from_millis(20);
 
-/// Waits until every member of a store answers that it is healthy. `pki` is the directory of the CA.
+/// Waits until every member of a store reports that it is healthy. `pki` is the directory of the CA.
 pub fn wait_until_healthy(urls: &[String], pki: &Path) -> Result<()> {
     let started = now();
     let curl = Curl::new(pki);

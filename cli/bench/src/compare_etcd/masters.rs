@@ -43,14 +43,19 @@ impl Masters {
     /// Kills every master, one after the other.
     pub fn kill(&self) -> Result<()> {
         let masters = self.cluster.local.processes()?;
-        masters.iter().try_for_each(|master| self.cluster.local.run(&["kill", &master.name]).map(drop))
+        for master in &masters {
+            self.cluster.local.run(&["kill", &master.name])?;
+        }
+        Ok(())
     }
 
     /// Starts all masters with the data that they have, and waits until all serve.
     pub fn restart(&self) -> Result<()> {
         let masters = self.cluster.local.processes()?;
-        let start = |name: &str| self.cluster.local.command(&["start", name]).stdout(Stdio::null()).spawn();
-        let starting = masters.iter().map(|master| start(&master.name)).collect::<Result<Vec<_>, _>>()?;
+        let mut starting = Vec::new();
+        for master in &masters {
+            starting.push(self.cluster.local.command(&["start", &master.name]).stdout(Stdio::null()).spawn()?);
+        }
         for mut command in starting {
             command.wait()?;
         }

@@ -1,4 +1,4 @@
-//! Asks a DNS server for the addresses of Services, as fast as it answers.
+//! Asks a DNS server for the addresses of Services, as fast as it responds.
 
 use std::{
     net::{Ipv4Addr, SocketAddr, UdpSocket},
@@ -21,7 +21,7 @@ pub struct Measured {
     pub p99_micros: u64,
 }
 
-/// Keeps `concurrent` queries open for some time. Each has an ID of its own, and is replaced by the next one when it is answered.
+/// Keeps `concurrent` queries open for some time. Each has an ID of its own, and is replaced by the next one when its response arrives.
 pub fn measure(server: SocketAddr, services: u32, concurrent: u16, duration: Duration) -> Result<Measured> {
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
     socket.connect(server)?;
@@ -45,9 +45,9 @@ pub fn measure(server: SocketAddr, services: u32, concurrent: u16, duration: Dur
         // The codes are in the low half of the fourth byte, the number of responses in the eighth.
         ensure!(length > 12 && response[3] & 0x0F == 0 && response[7] == 1, "a wrong response: {:?}", &response[..length]);
         let id = u16::from_be_bytes([response[0], response[1]]);
-        let place = sent.get_mut(usize::from(id)).context("a response with an unknown ID")?;
-        latencies.record(u64::try_from(place.elapsed().as_micros())?)?;
-        *place = send(id)?;
+        let sent_at = sent.get_mut(usize::from(id)).context("a response with an unknown ID")?;
+        latencies.record(u64::try_from(sent_at.elapsed().as_micros())?)?;
+        *sent_at = send(id)?;
     }
     let elapsed = started.elapsed().as_secs_f64();
     Ok(Measured {
@@ -62,8 +62,8 @@ fn wait_until_serving(socket: &UdpSocket) -> Result<()> {
     let started = now();
     loop {
         // Before the server listens, both calls can fail.
-        let answered = socket.send(&query(&service_name(0))).and_then(|_| socket.recv(&mut [0; 512]));
-        if answered.is_ok() {
+        let probe = socket.send(&query(&service_name(0))).and_then(|_| socket.recv(&mut [0; 512]));
+        if probe.is_ok() {
             return Ok(());
         }
         ensure!(started.elapsed() < START_TIMEOUT, "the server does not respond after {START_TIMEOUT:?}");

@@ -1,4 +1,4 @@
-//! Compares the cluster's DNS server with dnsmasq: the same names, the same client, in turns.
+//! Compares the cluster's DNS server with dnsmasq: the same names, the same client, in alternating rounds.
 
 mod client;
 mod servers;

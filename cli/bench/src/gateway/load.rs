@@ -6,13 +6,13 @@ use anyhow::{Context, Result, ensure};
 
 /// Takes the number of routes as its argument. Its last line has the figures.
 const SCRIPT: &str = r#"
-local requests, turn = {}, 0
+local requests, index = {}, 0
 function init(args)
   for route = 1, tonumber(args[1]) do requests[route] = wrk.format("GET", "/", { Host = "route-" .. (route - 1) .. ".test" }) end
 end
 function request()
-  turn = turn % #requests + 1
-  return requests[turn]
+  index = index % #requests + 1
+  return requests[index]
 end
 function done(summary, latency)
   local errors = summary.errors

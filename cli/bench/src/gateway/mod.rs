@@ -1,4 +1,4 @@
-//! Compares the gateway's proxy with nginx and Traefik: the same routes, backend, certificate and client, in turns. Each writes
+//! Compares the gateway's proxy with nginx and Traefik: the same routes, backend, certificate and client, in alternating rounds. Each writes
 //! its access log, and tells the backend the client's address.
 
 mod load;
@@ -12,7 +12,7 @@ use trireme_output::{remark, say};
 
 use self::{
     load::{Measured, measure},
-    proxies::{Proxy, Setup},
+    proxies::Setup,
 };
 use crate::{measured_cluster::binary, memory::peak_resident_kib};
 
@@ -58,19 +58,20 @@ fn compare(args: &GatewayArgs, setup: &Setup) -> Result<()> {
         let mut proxies = vec![setup.nginx(routes)?, setup.trireme(&binary(args.binary.as_ref())?, routes)?];
         proxies.extend(args.traefik.as_deref().map(|program| setup.traefik(program, routes)).transpose()?);
         for scheme in ["http", "https"] {
-            let address = |proxy: &Proxy| -> SocketAddr { if scheme == "http" { proxy.plain } else { proxy.secure } };
             let mut best = vec![Measured::default(); proxies.len()];
             for _ in 0..ROUNDS {
                 for (proxy, best) in proxies.iter().zip(&mut best) {
+                    let address: SocketAddr = if scheme == "http" { proxy.plain } else { proxy.secure };
                     let measured =
-                        measure(&setup.dir, &format!("{scheme}://{}/", address(proxy)), routes, args.connections, args.seconds)?;
+                        measure(&setup.dir, &format!("{scheme}://{address}/"), routes, args.connections, args.seconds)?;
                     if measured.per_second > best.per_second {
                         *best = measured;
                     }
                 }
             }
             for (proxy, Measured { per_second, p99_micros }) in proxies.iter().zip(&best) {
-                let (has_tls, ratio) = (if scheme == "http" { "no" } else { "yes" }, per_second / best[0].per_second);
+                let has_tls = if scheme == "http" { "no" } else { "yes" };
+                let ratio = per_second / best[0].per_second;
                 let mebibytes = peak_resident_kib(proxy.pid())? / 1024;
                 say!(
                     "{routes:>6} {has_tls:<4} {:<8} {per_second:>11.0} {ratio:>9.2} {:>9.1} {mebibytes:>8}",

@@ -1,5 +1,5 @@
 //! The measured proxies and their backend. Each is one process. The gateway's proxy and nginx serve on one thread here; Traefik
-//! uses all processors.
+//! uses all CPUs.
 
 use std::{
     fs,

@@ -38,7 +38,6 @@ impl Measurement {
 
     /// The rate and the latencies.
     pub fn figures(&self) -> Figures {
-        let milliseconds = |micros: u64| micros as f64 / 1000.0;
         Figures::from([
             (Figure::OperationsPerSecond, self.operations as f64 / self.seconds),
             (Figure::P50Milliseconds, milliseconds(self.latencies.value_at_quantile(0.5))),
@@ -46,6 +45,10 @@ impl Measurement {
             (Figure::WorstMilliseconds, milliseconds(self.latencies.max())),
         ])
     }
+}
+
+fn milliseconds(micros: u64) -> f64 {
+    micros as f64 / 1000.0
 }
 
 /// Longer latencies are recorded as this one.
@@ -84,9 +87,9 @@ where
                 }
                 client = operation(number, sequence, client).await?;
                 sequence += 1;
-                let answered = Instant::now();
-                if sent >= begin && answered <= end {
-                    own.saturating_record(micros(answered - sent));
+                let finished = Instant::now();
+                if sent >= begin && finished <= end {
+                    own.saturating_record(micros(finished - sent));
                 }
             }
         });

@@ -144,8 +144,13 @@ fn median(mut values: Vec<f64>) -> Option<f64> {
 }
 
 fn medians(rounds: &[Figures]) -> Figures {
-    let of = |figure| median(rounds.iter().filter_map(|round| round.get(figure).copied()).collect());
-    COLUMNS.iter().filter_map(|(figure, ..)| Some((*figure, of(figure)?))).collect()
+    let mut medians = Figures::new();
+    for (figure, ..) in &COLUMNS {
+        if let Some(value) = median(rounds.iter().filter_map(|round| round.get(figure).copied()).collect()) {
+            medians.insert(*figure, value);
+        }
+    }
+    medians
 }
 
 #[cfg(test)]

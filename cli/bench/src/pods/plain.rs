@@ -10,9 +10,9 @@ use trireme_output::say;
 
 use super::batch::{GRACE_SECONDS, NODES, Pods, print_start};
 use crate::{
+    cpu::cpu_seconds,
     measured_cluster::{MeasuredCluster, binary},
     memory::resident_kib,
-    processor::cpu_seconds,
 };
 
 /// The default of `--max-pods`.

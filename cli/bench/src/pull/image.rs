@@ -1,4 +1,4 @@
-//! An image like those of applications: a few layers of unequal size, many small files and some large ones.
+//! An image like an application's: a few layers of unequal size, many small files and some large ones.
 
 use std::{fs, path::Path, process::Command};
 

@@ -81,12 +81,19 @@ async fn measure(args: &PullArgs, dir: &Path) -> Result<()> {
         process.kill().await?;
         remove_tree(&dir.join("containerd"))?;
     }
-    let seconds = |times: &[Duration]| median(times).unwrap_or_default().as_secs_f64();
-    say!("Trireme, flushed to disk: {:.2} s, at most {} MiB of memory", seconds(&ours), peak_kib.div_ceil(1024));
+    say!("Trireme, flushed to disk: {:.2} s, at most {} MiB of memory", median_seconds(&ours), peak_kib.div_ceil(1024));
     for (name, times) in [("containerd", &theirs), ("containerd, flushed to disk", &theirs_flushed)] {
-        say!("{name}: {:.2} s; Trireme takes {:.2} times as long", seconds(times), seconds(&ours) / seconds(times));
+        say!(
+            "{name}: {:.2} s; Trireme takes {:.2} times as long",
+            median_seconds(times),
+            median_seconds(&ours) / median_seconds(times)
+        );
     }
     Ok(())
+}
+
+fn median_seconds(times: &[Duration]) -> f64 {
+    median(times).unwrap_or_default().as_secs_f64()
 }
 
 /// Returns the peak of its memory, in KiB.

@@ -81,14 +81,14 @@ pub async fn run(args: FleetArgs) -> Result<()> {
     ended
 }
 
-/// A hollow node reads the whole node feed, but decodes nothing. A real one does that on its own processor, and thousands of
+/// A hollow node reads the whole node feed, but decodes nothing. A real one does that on its own CPU, and thousands of
 /// copies of all Nodes would not fit one machine.
 async fn read_feed(mut reader: FeedReader, refused: Arc<Notify>) {
     while reader.next().await.is_ok() {}
     refused.notify_one();
 }
 
-/// Returns at the end of the standard input. A new report takes the place of one that is not yet written.
+/// Returns at the end of the standard input. A new report replaces one that is not yet written.
 async fn write_reports(clients: &RefCell<Vec<(String, Client)>>) -> Result<()> {
     let mut lines = BufReader::new(io::stdin()).lines();
     let mut line = lines.next_line().await?;

@@ -25,7 +25,7 @@ use crate::measure::until_signal;
 /// Also after a failure or a signal, it reports what was measured and deletes the cluster.
 ///
 /// # Errors
-/// Also when the SLO did not hold.
+/// When the run fails, or the SLO did not hold.
 pub async fn run(args: ScaleArgs) -> Result<()> {
     if let [first, second] = &args.compare[..] {
         say!("{}", results::comparison(&read(first)?, &read(second)?));

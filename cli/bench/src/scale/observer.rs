@@ -83,8 +83,12 @@ impl Observed {
 
     /// The oldest pod that still runs and was not taken before.
     pub fn take_oldest_pod(&mut self) -> Option<ObjectKey> {
-        let is_running = |uid: &String| self.pods.get(uid).is_some_and(|(_, stage)| *stage == Stage::Running);
-        std::iter::from_fn(|| self.oldest_pods.pop_front()).find(|(_, uid)| is_running(uid)).map(|(key, _)| key)
+        while let Some((key, uid)) = self.oldest_pods.pop_front() {
+            if self.pods.get(&uid).is_some_and(|(_, stage)| *stage == Stage::Running) {
+                return Some(key);
+            }
+        }
+        None
     }
 
     /// The pods of these nodes no longer count as running, whatever the API says.

@@ -11,7 +11,7 @@ use super::{
     probe::{VERBS, WATCH},
 };
 
-/// Kubernetes' SLO: 99% of API calls are answered, and 99% of pods run, within these times.
+/// Kubernetes' SLO: 99% of API calls complete, and 99% of pods run, within these times.
 const API_SLO_MILLISECONDS: f64 = 1000.0;
 const STARTUP_SLO_MILLISECONDS: f64 = 5000.0;
 
@@ -214,11 +214,12 @@ impl Results {
     pub fn rows(&self) -> Vec<Vec<String>> {
         let fullest = self.phases.iter().map(Phase::figures).max_by_key(Vec::len).unwrap_or_default();
         let heading = std::iter::once(String::new()).chain(self.phases.iter().map(|phase| phase.kind.name().to_owned()));
-        let row = |(name, _): (String, f64)| {
+        let mut rows = vec![heading.collect()];
+        for (name, _) in fullest {
             let cells: Vec<String> = self.phases.iter().map(|phase| cell(phase.figure(&name))).collect();
-            [vec![name], cells].concat()
-        };
-        std::iter::once(heading.collect()).chain(fullest.into_iter().map(row)).collect()
+            rows.push([vec![name], cells].concat());
+        }
+        rows
     }
 
     pub fn table(&self) -> Table {
@@ -255,7 +256,9 @@ fn table(rows: Vec<Vec<String>>) -> Table {
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
     table.add_rows(rows);
-    table.column_iter_mut().skip(1).for_each(|column| column.set_cell_alignment(CellAlignment::Right));
+    for column in table.column_iter_mut().skip(1) {
+        column.set_cell_alignment(CellAlignment::Right);
+    }
     table
 }
 

@@ -1,4 +1,4 @@
-//! Reads the processor time and the memory of each process.
+//! Reads the CPU time and the memory of each process.
 
 use std::{collections::HashMap, path::Path};
 
@@ -6,11 +6,11 @@ use nix::unistd::Pid;
 use tokio::time::Instant;
 
 use super::results::Usage;
-use crate::{memory::resident_kib, processor::cpu_seconds};
+use crate::{cpu::cpu_seconds, memory::resident_kib};
 
 #[derive(Default)]
 pub struct Sampler {
-    /// When each process was last read, and its processor time then.
+    /// When each process was last read, and its CPU time then.
     last: HashMap<Pid, (Instant, f64)>,
 }
 

@@ -46,11 +46,11 @@ impl Devices {
             return Ok(None);
         }
         let name = node.name_any();
-        let device = |number: u32| {
+        let devices = (0..DEVICES_PER_NODE).map(|number| {
             let attributes = json!({ "model": { "string": "large" }, "uuid": { "string": format!("{name}-{number}") } });
             json!({ "name": format!("gpu-{number}"), "attributes": attributes, "capacity": { "memory": { "value": "80Gi" } } })
-        };
-        let devices: Value = (0..DEVICES_PER_NODE).map(device).collect();
+        });
+        let devices: Value = devices.collect();
         let pool = json!({ "name": name, "generation": 1, "resourceSliceCount": 1 });
         let spec = json!({ "driver": DRIVER, "nodeName": name, "pool": pool, "devices": devices });
         Ok(Some(serde_json::from_value(json!({ "metadata": { "name": name }, "spec": spec }))?))

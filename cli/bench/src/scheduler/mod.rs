@@ -40,7 +40,9 @@ pub fn run(args: &SchedulerArgs) -> Result<()> {
             let rounds =
                 (0..args.rounds).map(|seed| Ok(Simulation::measure(&workload, nodes, args.pods, seed.into())?.figures()));
             let rounds: Vec<_> = rounds.collect::<Result<_>>().with_context(|| format!("{} on {nodes} nodes", workload.name))?;
-            rounds.iter().for_each(|figures| remark!("{}: {nodes} nodes {}", workload.name, report::summary(figures)));
+            for figures in &rounds {
+                remark!("{}: {nodes} nodes {}", workload.name, report::summary(figures));
+            }
             report.add(&workload.name, &format!("{nodes} nodes"), &rounds);
         }
     }

@@ -58,8 +58,12 @@ impl Simulation {
 
         let started = Instant::now();
         let mut latencies = latencies();
-        claims.into_iter().for_each(|claim| drop(simulation.store_claim(claim)));
-        pods.into_iter().for_each(|pod| simulation.apply(ObjectUpdate::Pod(Update::Present(pod))));
+        for claim in claims {
+            simulation.store_claim(claim);
+        }
+        for pod in pods {
+            simulation.apply(ObjectUpdate::Pod(Update::Present(pod)));
+        }
         for bound in 1..=count {
             let previous = Instant::now();
             while !simulation.bind_next()? {
@@ -86,7 +90,9 @@ impl Simulation {
         if let Some(class) = devices.map_or(Ok(None), Devices::class)? {
             simulation.apply(ObjectUpdate::DeviceClass(Update::Present(class)));
         }
-        ObjectUpdate::first_lists().into_iter().for_each(|listed| simulation.apply(listed));
+        for listed in ObjectUpdate::first_lists() {
+            simulation.apply(listed);
+        }
         Ok(simulation)
     }
 

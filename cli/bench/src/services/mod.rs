@@ -69,7 +69,7 @@ pub fn run(args: &ServicesArgs) -> Result<()> {
         existing = *count;
         let set_ready = |status: &str| runtime.block_on(api.set_ready(&server.name, status));
         let reachable = time_until_reachable(set_ready, &clients, service, args.times)?;
-        let [direct, through_service] = clients[0].connect_in_turns([(server.address, PORT).into(), service], CONNECTIONS)?;
+        let [direct, through_service] = clients[0].connect_alternately([(server.address, PORT).into(), service], CONNECTIONS)?;
         let micros = |time: Duration| time.as_secs_f64() * 1e6;
         say!(
             "{count:>8} {:>10} {:>10} {:>15.1} {:>11.1} {:>13.1} {:>11.1}",
@@ -94,11 +94,15 @@ fn time_until_reachable(
     let mut reachable = Histogram::new(3)?;
     for _ in 0..times {
         set_ready("False")?;
-        clients.iter().try_for_each(|client| client.wait_until_refused(service))?;
+        for client in clients {
+            client.wait_until_refused(service)?;
+        }
         std::thread::sleep(PAUSE);
         let began = now();
         set_ready("True")?;
-        clients.iter().try_for_each(|client| client.wait_until_connected(service))?;
+        for client in clients {
+            client.wait_until_connected(service)?;
+        }
         reachable.record(u64::try_from(began.elapsed().as_millis())?)?;
     }
     Ok(reachable)

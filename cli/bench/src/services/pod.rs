@@ -34,6 +34,10 @@ pub struct Cost {
     pub cpu: Duration,
 }
 
+fn thread_cpu_time() -> nix::Result<Duration> {
+    ClockId::CLOCK_THREAD_CPUTIME_ID.now().map(Duration::from)
+}
+
 impl Pod {
     /// Finds a running pod by its host name, which must be unique on this machine.
     pub fn find(name: String, address: IpAddr) -> Result<Pod> {
@@ -60,7 +64,11 @@ impl Pod {
     /// Accepts connections on a port of the pod until this program ends.
     pub fn serve(&self, port: u16) -> Result<()> {
         let listener = self.run(|| Ok(TcpListener::bind((self.address, port))?))?;
-        thread::spawn(move || listener.incoming().for_each(drop));
+        thread::spawn(move || {
+            for connection in listener.incoming() {
+                drop(connection);
+            }
+        });
         Ok(())
     }
 
@@ -87,18 +95,17 @@ impl Pod {
         })
     }
 
-    /// The median cost of a connection to each address. In turns, as other programs disturb both.
-    pub fn connect_in_turns(&self, addresses: [SocketAddr; 2], times: usize) -> Result<[Cost; 2]> {
-        let cpu_time = || ClockId::CLOCK_THREAD_CPUTIME_ID.now().map(Duration::from);
+    /// The median cost of a connection to each address. The addresses alternate, so that other programs disturb both alike.
+    pub fn connect_alternately(&self, addresses: [SocketAddr; 2], times: usize) -> Result<[Cost; 2]> {
         self.run(|| {
             let mut measured: [(Vec<Duration>, Vec<Duration>); 2] = Default::default();
             for _ in 0..times {
                 for (address, (latencies, cpu)) in addresses.iter().zip(&mut measured) {
-                    let cpu_before = cpu_time()?;
+                    let cpu_before = thread_cpu_time()?;
                     let began = now();
                     let mut connection = TcpStream::connect(address)?;
                     latencies.push(began.elapsed());
-                    cpu.push(cpu_time()?.saturating_sub(cpu_before));
+                    cpu.push(thread_cpu_time()?.saturating_sub(cpu_before));
                     // Until the server has closed it, so that its queue never fills.
                     io::copy(&mut connection, &mut io::sink())?;
                 }

@@ -60,7 +60,8 @@ pub fn run(args: &PoliciesArgs) -> Result<()> {
         let name = format!("{role}-{}", std::process::id());
         Pod::find(name.clone(), runtime.block_on(api.start_pod(&name, node))?)
     };
-    let (server, client) = (start("server", "node-3")?, start("client", "node-1")?);
+    let server = start("server", "node-3")?;
+    let client = start("client", "node-1")?;
     server.serve(PORT)?;
     client.serve(PORT)?;
     let addresses = [server.address, client.address].map(|address| SocketAddr::new(address, PORT));
@@ -71,7 +72,7 @@ pub fn run(args: &PoliciesArgs) -> Result<()> {
     let allow = |group: &str| runtime.block_on(api.patch(POLICY, &json!({ "spec": { "ingress": [from_group(group)] } })));
     label("0")?;
     runtime.block_on(create_pods(&api, args))?;
-    let without = client.connect_in_turns(addresses, CONNECTIONS)?;
+    let without = client.connect_alternately(addresses, CONNECTIONS)?;
     runtime.block_on(create_policies(&api, args, &server.name))?;
 
     say!("{} policies, {} pods\n\nuntil a change is in force, ms     median    worst", args.policies, args.pods);
@@ -91,7 +92,7 @@ pub fn run(args: &PoliciesArgs) -> Result<()> {
         say!("{what:<32} {:>8} {:>8}", median(&times).unwrap_or_default().as_millis(), worst.as_millis());
     }
     // A connection of the client to itself passes no rule, and shows how fast the machine is at the moment.
-    let with = client.connect_in_turns(addresses, CONNECTIONS)?;
+    let with = client.connect_alternately(addresses, CONNECTIONS)?;
     let micros = |time: Duration| time.as_secs_f64() * 1e6;
     say!("\nCPU for a connection, µs     to the server    to itself    ratio");
     for (what, [server, itself]) in [("without policies", without), ("with policies", with)] {

@@ -9,18 +9,20 @@ pub struct Usage {
     pub disk_bytes: f64,
 }
 
+/// Zero if the page does not have the metric.
+fn metric_value(page: &str, name: &str) -> f64 {
+    let lines = page.lines().filter_map(|line| line.split_once(' '));
+    lines.filter(|(found, _)| *found == name).find_map(|(_, value)| value.trim().parse().ok()).unwrap_or(0.0)
+}
+
 impl Usage {
     /// Parses a server's metrics page. The names of the metrics are etcd's.
     pub fn parse(page: &str) -> Self {
-        let value = |name: &str| {
-            let lines = page.lines().filter_map(|line| line.split_once(' '));
-            lines.filter(|(found, _)| *found == name).find_map(|(_, value)| value.trim().parse().ok()).unwrap_or(0.0)
-        };
         Self {
-            cpu_seconds: value("process_cpu_seconds_total"),
-            fsyncs: value("etcd_disk_wal_fsync_duration_seconds_count"),
-            resident_bytes: value("process_resident_memory_bytes"),
-            disk_bytes: value("etcd_mvcc_db_total_size_in_bytes"),
+            cpu_seconds: metric_value(page, "process_cpu_seconds_total"),
+            fsyncs: metric_value(page, "etcd_disk_wal_fsync_duration_seconds_count"),
+            resident_bytes: metric_value(page, "process_resident_memory_bytes"),
+            disk_bytes: metric_value(page, "etcd_mvcc_db_total_size_in_bytes"),
         }
     }
 

@@ -24,12 +24,12 @@ use self::{
     watchers::Clock,
 };
 use crate::{
+    cpu::cpu_seconds,
     measure::{
         self,
         load::LoadSettings,
         report::{self, Figure, Figures, Report},
     },
-    processor::cpu_seconds,
 };
 
 const MEBIBYTE: f64 = 1_048_576.0;
@@ -94,8 +94,10 @@ pub async fn run(args: StoreArgs) -> Result<()> {
         duration: Duration::from_secs(args.seconds),
     };
     let runs_loads = args.fill.is_none() || !args.only.is_empty();
-    let read = selected.iter().filter(|_| runs_loads).map(Scenario::keys_to_read);
-    let keys = read.chain(args.fill).max().unwrap_or(0);
+    let mut keys = args.fill.unwrap_or(0);
+    if runs_loads {
+        keys = selected.iter().map(Scenario::keys_to_read).fold(keys, Ord::max);
+    }
     for target in &targets {
         scenario::clear(target).await.with_context(|| format!("clearing {}", target.name))?;
         if keys > 0 {
@@ -144,7 +146,7 @@ async fn run_once(scenario: &Scenario, target: &TargetStore, settings: &LoadSett
     let measurement = scenario.run(target, settings, clock).await?;
     let after = target.usage().await?;
     let own_after = cpu_seconds(Pid::this())?;
-    // The resources include those of the warm-up.
+    // The resource usage includes the warm-up.
     let measured = (settings.warm_up + settings.duration).as_secs_f64() / settings.duration.as_secs_f64();
     let operations = measurement.operations as f64 * measured;
     ensure!(operations > 0.0, "nothing was measured");

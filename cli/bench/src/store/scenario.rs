@@ -197,11 +197,11 @@ pub async fn fill(target: &TargetStore, keys: u64, value: &Bytes) -> Result<()> 
             if first >= keys {
                 return Ok::<_, Status>(());
             }
-            let put = |number| {
+            let puts = (first..keys.min(first + batch)).map(|number| {
                 let put = PutRequest { key: key("read", number), value: value.clone(), ..PutRequest::default() };
                 RequestOp { request: Some(Request::RequestPut(put)) }
-            };
-            let success = (first..keys.min(first + batch)).map(put).collect();
+            });
+            let success = puts.collect();
             client.txn(TxnRequest { success, ..TxnRequest::default() }).await?;
         }
     });

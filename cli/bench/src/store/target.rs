@@ -13,7 +13,7 @@ use trireme_etcd::proto::etcdserverpb::{
 use super::metrics::Usage;
 use crate::measure::connection::{self, Connection};
 
-/// Answers may have any size, because ranges can be large.
+/// Responses may have any size, because ranges can be large.
 const MAX_MESSAGE_BYTES: usize = usize::MAX;
 
 /// A member of a store, and the connections to it.
@@ -58,8 +58,8 @@ impl TargetStore {
 
     /// The connection of the client with this number. Clients are spread evenly over the members, then over their connections.
     fn connection(&self, recipients: Recipients, client: usize) -> (Connection, Uri) {
-        let wanted = |member: &&Member| recipients == Recipients::All || !member.is_leader || self.members.len() == 1;
-        let members: Vec<&Member> = self.members.iter().filter(wanted).collect();
+        let may_use_leader = recipients == Recipients::All || self.members.len() == 1;
+        let members: Vec<&Member> = self.members.iter().filter(|member| may_use_leader || !member.is_leader).collect();
         let member = members[client % members.len()];
         let connection = &member.connections[(client / members.len()) % member.connections.len()];
         (connection.clone(), member.url.clone())

@@ -85,7 +85,7 @@ async fn read_events(mut stream: WatchStream, puts: u64, begin: u64, clock: Arc<
     Ok(latencies)
 }
 
-/// Sends `count` puts at a constant rate. Sends each when it is due, even if earlier ones are not answered yet.
+/// Sends `count` puts at a constant rate. Sends each when it is due, even if earlier ones have no response yet.
 async fn put(target: &TargetStore, dir: &str, rate: u64, count: u64, clock: &Clock) -> Result<()> {
     let start = Instant::now();
     let mut running: JoinSet<Result<(), Status>> = JoinSet::new();

@@ -10,7 +10,7 @@ use crate::stopwatch::now;
 
 /// Much longer than probes need, and shorter than the grace period of a node without an agent.
 const FAULT_TIME: Duration = Duration::from_secs(15);
-/// The commands that begin and end each fault. The one without commands is a busy processor.
+/// The commands that begin and end each fault. The one without commands keeps all CPUs busy.
 const FAULTS: [[&str; 2]; 5] = [
     ["kill node-2 node-5 node-8", "start node-2 node-5 node-8"],
     ["pause zone-b", "resume zone-b"],
@@ -25,9 +25,12 @@ const ALARMS: [&str; 3] = ["machines do not answer", "a zone is evacuated", "the
 pub fn run(cluster: &LocalCluster, time: Duration) -> Result<()> {
     let began = now();
     let mut faults = 0;
-    for [begin, end] in FAULTS.iter().cycle().take_while(|_| began.elapsed() < time) {
+    for [begin, end] in FAULTS.iter().cycle() {
+        if began.elapsed() >= time {
+            break;
+        }
         if begin.is_empty() {
-            keep_processors_busy()?;
+            keep_cpus_busy()?;
         } else {
             cluster.run(&begin.split(' ').collect::<Vec<_>>())?;
             thread::sleep(FAULT_TIME);
@@ -45,7 +48,7 @@ pub fn run(cluster: &LocalCluster, time: Duration) -> Result<()> {
     Ok(())
 }
 
-fn keep_processors_busy() -> Result<()> {
+fn keep_cpus_busy() -> Result<()> {
     let threads = thread::available_parallelism()?.get() * BUSY_THREADS_PER_CORE;
     let began = now();
     thread::scope(|scope| {

@@ -43,7 +43,7 @@ const STREAK: usize = 200;
 const TIMEOUT: Duration = Duration::from_secs(420);
 const POLL: Duration = Duration::from_millis(100);
 /// Until nodes no longer avoid a machine that has returned.
-const REST: Duration = Duration::from_secs(11);
+const SETTLE_DELAY: Duration = Duration::from_secs(11);
 
 #[derive(Debug, Args)]
 pub struct ZonesArgs {
@@ -143,7 +143,7 @@ impl Testbed {
         wait_for_pods(&client, 2).await?;
         let callers = demo::callers(&client, cluster.local.layout(), CALLING_NODE, SourcePorts::Ephemeral).await?;
         let testbed = Testbed { cluster, client, callers, times: BTreeMap::new(), failed_on_return: 0 };
-        testbed.rest().await;
+        testbed.settle().await;
         Ok(testbed)
     }
 
@@ -156,8 +156,8 @@ impl Testbed {
     }
 
     /// Returns how many requests have failed since the callers last counted from zero.
-    async fn rest(&self) -> usize {
-        sleep(REST).await;
+    async fn settle(&self) -> usize {
+        sleep(SETTLE_DELAY).await;
         self.callers.iter().map(|(_, caller)| caller.take_calls().failed).sum()
     }
 
@@ -166,10 +166,9 @@ impl Testbed {
     }
 
     async fn record_last_failures(&mut self, fault: &str, began: Instant) -> Result<()> {
-        let is_served = |(_, caller): &(&str, Caller)| caller.calls().streak >= STREAK;
         // The first failures are known only after their timeout.
         sleep(Duration::from_secs(2)).await;
-        wait_for("requests succeed", async || self.callers.iter().all(is_served)).await?;
+        wait_for("requests succeed", async || self.callers.iter().all(|(_, caller)| caller.calls().streak >= STREAK)).await?;
         for (way, calls) in self.callers.each_ref().map(|(way, caller)| (*way, caller.take_calls())) {
             let time = calls.last_failure.map_or(Duration::ZERO, |(at, _)| at - began);
             self.record(format!("{fault} lost → last failed request, by the {way}"), time);
@@ -195,7 +194,7 @@ impl Testbed {
         self.cluster.local.run(&["start", LOST_ZONE])?;
         wait_for_pods(&self.client, 2).await?;
         self.record("zone started → spread again, without the wait".to_owned(), began.elapsed());
-        self.failed_on_return += self.rest().await;
+        self.failed_on_return += self.settle().await;
         Ok(())
     }
 
@@ -219,7 +218,7 @@ impl Testbed {
         self.record_last_failures("machine", began).await?;
         self.cluster.local.run(&["heal"])?;
         wait_for_pods(&self.client, 2).await?;
-        self.failed_on_return += self.rest().await;
+        self.failed_on_return += self.settle().await;
         Ok(())
     }
 

@@ -8,8 +8,8 @@ use tokio::time::Instant;
 
 use super::perf::PerfStat;
 use crate::{
+    cpu::cpu_seconds,
     measure::report::{Figure, Figures},
-    processor::cpu_seconds,
     scale::testbed::Testbed,
 };
 

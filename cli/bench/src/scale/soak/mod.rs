@@ -34,7 +34,7 @@ const STALLED_WATCHES: [&str; 4] = [
 /// Also after a failure or a signal, it writes the samples and deletes the cluster.
 ///
 /// # Errors
-/// Also when a master has not levelled off.
+/// When the run fails, or a master has not levelled off.
 pub async fn run(args: SoakArgs) -> Result<()> {
     let judged = args.judged_seconds()?;
     let scale = args.to_scale();
@@ -64,13 +64,16 @@ fn judge(samples: &[Sample], judged: Range<f64>) -> Result<()> {
         Err(Inconclusive::TooFewSamples) => bail!("a master has too few samples after the first Events expired; raise --seconds"),
         Err(Inconclusive::LoadStopped) => bail!("the cluster stopped writing Events, so the run proves nothing"),
     };
-    let describe = |trend: &Trend| format!("{}, {}: from {:.0} to {:.0}", trend.master, trend.name, trend.earlier, trend.later);
     for trend in &trends {
         say!("{}", describe(trend));
     }
     let growing: Vec<String> = trends.iter().filter(|trend| !trend.has_levelled_off).map(describe).collect();
     ensure!(growing.is_empty(), "the masters have not levelled off: {}", growing.join("; "));
     Ok(())
+}
+
+fn describe(trend: &Trend) -> String {
+    format!("{}, {}: from {:.0} to {:.0}", trend.master, trend.name, trend.earlier, trend.later)
 }
 
 fn write_report(args: &SoakArgs, samples: &[Sample], outcome: &Result<()>) -> Result<()> {
@@ -121,8 +124,9 @@ impl Soak<'_> {
             self.testbed.check_fleets()?;
             let samples = self.sample(&clients, started).await?;
             if rounds.is_multiple_of(SAMPLES_PER_PROGRESS_LINE) {
-                let describe = |it: &Sample| format!("{} {:.0} MiB, {:.0} MiB on disk", it.master, it.memory_mib, it.disk_mib);
-                let masters: Vec<String> = samples.iter().map(describe).collect();
+                let masters =
+                    samples.iter().map(|it| format!("{} {:.0} MiB, {:.0} MiB on disk", it.master, it.memory_mib, it.disk_mib));
+                let masters: Vec<String> = masters.collect();
                 let events = samples.first().map_or(0.0, |sample| sample.events);
                 remark!("{:>5} s: {events} Events; {}", started.elapsed().as_secs(), masters.join("; "));
             }
@@ -177,7 +181,8 @@ impl Soak<'_> {
 
 async fn count_events(client: &Client) -> Result<f64> {
     let metrics = client.request_text(Request::get("/metrics").body(Vec::new())?).await?;
-    let is_count = |line: &&str| line.starts_with("apiserver_storage_objects{") && line.contains(r#"resource="events""#);
-    let line = metrics.lines().find(is_count).context("the number of Events is missing")?;
+    let line =
+        metrics.lines().find(|line| line.starts_with("apiserver_storage_objects{") && line.contains(r#"resource="events""#));
+    let line = line.context("the number of Events is missing")?;
     Ok(line.rsplit(' ').next().unwrap_or_default().parse()?)
 }
