@@ -37,7 +37,8 @@ use crate::{
 
 /// How many updates are applied before the next pods are scheduled, if updates keep arriving.
 const MAX_UPDATES_PER_BATCH: usize = 1024;
-/// The other control loops run between two batches. With one pod in a batch, they would create pods faster than the pods are bound.
+/// The other control loops run between two batches. With one pod in a batch, they would create pods faster than the pods are
+/// bound.
 const MAX_PODS_PER_BATCH: usize = 32;
 const MAX_BATCH_DURATION: Duration = Duration::from_millis(20);
 
@@ -89,8 +90,8 @@ impl Scheduler {
         }
     }
 
-    /// Schedules pods until `shutdown` is cancelled. API errors do not end it: broken watches are retried with back-off, and failed
-    /// bindings after the pod's back-off.
+    /// Schedules pods until `shutdown` is cancelled. API errors do not end it: broken watches are retried with back-off, and
+    /// failed bindings after the pod's back-off.
     pub fn run(
         self,
         client: Client,
@@ -219,13 +220,13 @@ impl Driver {
 
     /// The scheduler's loop.
     ///
-    /// Each iteration first applies the updates and write results that have arrived, so that decisions use the newest state. If pods
-    /// are waiting, it then schedules a batch of them and yields to the other tasks. Otherwise it sleeps until an update arrives, a
-    /// write ends, or a pod's back-off is over.
+    /// Each iteration first applies the updates and write results that have arrived, so that decisions use the newest state. If
+    /// pods are waiting, it then schedules a batch of them and yields to the other tasks. Otherwise it sleeps until an update
+    /// arrives, a write ends, or a pod's back-off is over.
     ///
     /// The core counts a pod on its node as soon as it has decided, and the binding is written in the background. So the next
-    /// decision need not wait for the write, and cannot give the same room away again. If the binding fails, the core takes the pod
-    /// off the node and retries it after a back-off. No new pod is tried while `max_in_flight` writes are running.
+    /// decision need not wait for the write, and cannot give the same room away again. If the binding fails, the core takes the
+    /// pod off the node and retries it after a back-off. No new pod is tried while `max_in_flight` writes are running.
     ///
     /// At shutdown, the running writes are dropped, although they may still take effect. The next scheduler must therefore start
     /// from a view that includes them.

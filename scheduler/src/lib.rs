@@ -3,9 +3,9 @@
 //! clock: updates of objects in, actions out. Only [`driver`] and the writers talk to the API server. The binary runs the
 //! scheduler on the Raft leader (`master::leader::run_while_leading`), so there is no election with a Lease.
 //!
-//! Start reading at the loop, `Driver::run` in [`driver`]. A pod enters the queue in `SchedulerCore::apply`, and its attempt starts
-//! in `SchedulerCore::next`. Then [`schedule`] chooses its node, `Reservation::assume` counts it on that node, and the driver
-//! writes the `Action::Bind`. The [`plugins`] have the rules, and [`ranking`] makes them fast.
+//! Start reading at the loop, `Driver::run` in [`driver`]. A pod enters the queue in `SchedulerCore::apply`, and its attempt
+//! starts in `SchedulerCore::next`. Then [`schedule`] chooses its node, `Reservation::assume` counts it on that node, and the
+//! driver writes the `Action::Bind`. The [`plugins`] have the rules, and [`ranking`] makes them fast.
 //!
 //! The scheduler keeps a queue of pods (active, in back-off, unschedulable) and a view of the nodes, and writes as
 //! `system:kube-scheduler`. Its filters and scores are plugins with Kubernetes' names, set by a profile. Most pods get their node

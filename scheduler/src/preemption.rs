@@ -64,7 +64,8 @@ impl Cost {
         Self {
             budget_violations: victims.iter().filter(|victim| exceeds_budget(victim)).count(),
             highest_priority,
-            // The offset makes every term positive, so that each additional pod increases the sum even if its priority is negative.
+            // The offset makes every term positive, so that each additional pod increases the sum even if its priority is
+            // negative.
             priority_sum: victims.iter().map(|victim| i64::from(victim.priority) + i64::from(i32::MAX) + 1).sum(),
             victims: victims.len(),
             started: Reverse(of_highest.map(|victim| victim.started).min().unwrap_or(Timestamp::MAX)),
@@ -73,7 +74,8 @@ impl Cost {
     }
 }
 
-/// The search for victims. It keeps its results, so that the next pod of the same shape only examines the nodes that have changed.
+/// The search for victims. It keeps its results, so that the next pod of the same shape only examines the nodes that have
+/// changed.
 #[derive(Debug)]
 pub struct VictimSearch {
     unexamined: VecDeque<NodeIndex>,

@@ -1,8 +1,9 @@
 //! The queue of pods without a node. As in Kubernetes, a pod is active (ready to be scheduled), in back-off, or unschedulable
 //! until an event that may help it. Times are durations since a fixed moment.
 //!
-//! Unschedulable pods that would all fail in the same way form an equivalence class. An event wakes only the first pod of a class,
-//! and that pod wakes its next peer unless it returns to the class. So the cost of an event does not depend on the size of a class.
+//! Unschedulable pods that would all fail in the same way form an equivalence class. An event wakes only the first pod of a
+//! class, and that pod wakes its next peer unless it returns to the class. So the cost of an event does not depend on the size of
+//! a class.
 
 use std::{
     cmp::Reverse,

@@ -36,7 +36,8 @@ pub fn effective_spec<'a>(pod: &core::Pod, spec: &'a core::PodSpec) -> Cow<'a, c
     Cow::Owned(spec)
 }
 
-/// Sets the CPU and memory requests in `desired` to the highest of the three amounts. An infeasible desired amount does not count.
+/// Sets the CPU and memory requests in `desired` to the highest of the three amounts. An infeasible desired amount does not
+/// count.
 fn raise_requests(
     desired: &mut Option<core::ResourceRequirements>,
     allocated: Option<&Requests>,

@@ -112,7 +112,8 @@ impl Cluster {
         placed
     }
 
-    /// The nodes of a lost zone stay, with a taint. So the zone still counts for a topology spread constraint that ignores taints.
+    /// The nodes of a lost zone stay, with a taint. So the zone still counts for a topology spread constraint that ignores
+    /// taints.
     fn forecast_without(&self, zone: &str, placed: &[Placed<'_>]) -> Forecast {
         let mut view = cluster::Cluster::new();
         for object in &self.namespaces {

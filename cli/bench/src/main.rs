@@ -1,4 +1,5 @@
-//! `trireme-bench`: the benchmarks of local clusters from `trireme bench`, in a program of their own. Here, `api` is `api --local`.
+//! `trireme-bench`: the benchmarks of local clusters from `trireme bench`, in a program of their own. Here, `api` is
+//! `api --local`.
 
 #![forbid(unsafe_code)]
 

@@ -100,7 +100,8 @@ fn is_plain(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"/-._~!$&'()*+,;=:@".contains(&byte)
 }
 
-/// How the servers read a key that drop what follows `;` in a segment, or take a backslash for a slash. `None` if that is the same.
+/// How the servers read a key that drop what follows `;` in a segment, or take a backslash for a slash. `None` if that is the
+/// same.
 pub fn loose_key(strict: &str) -> Option<String> {
     if !strict.contains([';', '%']) {
         return None;

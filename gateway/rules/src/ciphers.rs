@@ -1,5 +1,5 @@
-//! Reads OpenSSL's lists of ciphers (`man openssl-ciphers`). The gateway has only the suites of TLS 1.2 that have forward secrecy and
-//! authenticated encryption, so a list selects among those.
+//! Reads OpenSSL's lists of ciphers (`man openssl-ciphers`). The gateway has only the suites of TLS 1.2 that have forward secrecy
+//! and authenticated encryption, so a list selects among those.
 
 /// The number of each suite, its name, and the other words that select it.
 const SUITES: [(u16, &str, &str); 6] = [

@@ -1,5 +1,5 @@
-//! What the stored table has given to whom. The next table leaves each port, host, path and certificate with its present holder, so an
-//! edit of an older object takes nothing away. The table is the only record, which makes it the same for every leader.
+//! What the stored table has given to whom. The next table leaves each port, host, path and certificate with its present holder,
+//! so an edit of an older object takes nothing away. The table is the only record, which makes it the same for every leader.
 
 use std::collections::{HashMap, HashSet};
 

@@ -1,5 +1,5 @@
-//! How clients reach the gateway. Each IngressClass and each Gateway has a front: a Service whose endpoints are the gateways of the
-//! nodes, at ports that only this front has.
+//! How clients reach the gateway. Each IngressClass and each Gateway has a front: a Service whose endpoints are the gateways of
+//! the nodes, at ports that only this front has.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

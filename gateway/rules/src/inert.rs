@@ -1,4 +1,5 @@
-//! The annotations and settings of ingress-nginx that are harmless to leave unread, and why. `docs/reference/ingress-nginx.md` lists them.
+//! The annotations and settings of ingress-nginx that are harmless to leave unread, and why. `docs/reference/ingress-nginx.md`
+//! lists them.
 
 pub enum Inert {
     /// The gateway always does what the value asks for.

@@ -41,7 +41,8 @@ pub fn has_name(names: &[String], host: &str) -> bool {
     names.iter().any(|name| name == host || (parent.is_some() && name.strip_prefix("*.") == parent))
 }
 
-/// The issuer and the serial number of each certificate in some revocation lists. `None` unless the PEM has lists, and all are readable.
+/// The issuer and the serial number of each certificate in some revocation lists. `None` unless the PEM has lists, and all are
+/// readable.
 pub fn revoked(lists: &str) -> Option<HashSet<(Vec<u8>, Vec<u8>)>> {
     let lists: Vec<_> = CertificateRevocationListDer::pem_slice_iter(lists.as_bytes()).collect::<Result<_, _>>().ok()?;
     let mut revoked = HashSet::new();

@@ -4,8 +4,8 @@
 pub const CONTROLLER: &str = "trireme.io/gateway";
 /// The name of the IngressClass and of the GatewayClass that the leader creates.
 pub const CLASS: &str = "trireme";
-/// The addresses that a Service should have, separated by commas. It replaces `spec.loadBalancerIP`, which is deprecated and holds
-/// only one.
+/// The addresses that a Service should have, separated by commas. It replaces `spec.loadBalancerIP`, which is deprecated and
+/// holds only one.
 pub const REQUESTED_ADDRESSES: &str = "trireme.io/load-balancer-ips";
 /// The prefixes of MetalLB's annotations, which load balancers follow too. The second one is deprecated there.
 pub const METALLB_PREFIXES: [&str; 2] = ["metallb.io/", "metallb.universe.tf/"];

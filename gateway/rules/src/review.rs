@@ -1,5 +1,5 @@
-//! The warnings that a user gets at once for an Ingress or an IngressClass, even in a dry run. They are those that the leader would
-//! record as events if the object were alone in the cluster.
+//! The warnings that a user gets at once for an Ingress or an IngressClass, even in a dry run. They are those that the leader
+//! would record as events if the object were alone in the cluster.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Finds devices on one node for all claims of a pod. It tries requests, alternatives and devices in their order, and goes back when
-//! it is stuck. So the result is the first one that Kubernetes' allocator would find.
+//! Finds devices on one node for all claims of a pod. It tries requests, alternatives and devices in their order, and goes back
+//! when it is stuck. So the result is the first one that Kubernetes' allocator would find.
 
 use std::collections::HashMap;
 

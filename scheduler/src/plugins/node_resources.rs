@@ -99,8 +99,8 @@ fn share(part: i64, whole: i64) -> i64 {
     (i128::from(part.max(0)) * i128::from(MAX_NODE_SCORE) / i128::from(whole)) as i64
 }
 
-/// Prefers nodes where the used shares of the profile's resources will be similar. For a pod that requests none of them, all nodes
-/// score zero.
+/// Prefers nodes where the used shares of the profile's resources will be similar. For a pod that requests none of them, all
+/// nodes score zero.
 pub fn balanced_allocation(pod: &PodInfo, node: &NodeState, spec: &NodeSpec) -> i64 {
     let names = pod.profile.balanced_resources.iter();
     if names.clone().all(|name| pod.requests.get(name) == 0) {

@@ -15,8 +15,8 @@ use crate::{
 const MAX_RANKINGS: usize = 32;
 /// Each bucket has a cell for each rule.
 const MAX_RULES: usize = 32;
-/// A ranking whose rules count pods on at most this many nodes is given to a similar shape. So thousands of small Deployments share
-/// one, and each large one keeps its own.
+/// A ranking whose rules count pods on at most this many nodes is given to a similar shape. So thousands of small Deployments
+/// share one, and each large one keeps its own.
 const MAX_NODES_TO_RECOUNT: usize = 64;
 
 #[derive(Debug, Default)]

@@ -85,8 +85,9 @@ impl SchedulerCore {
         self.pending_actions.push_back(Action::BindVolumes { pod, writes });
     }
 
-    /// Handles a pod that fits no node: searches for pods to preempt if that can help, nominates the pod for the node of the plan,
-    /// marks the pod as unschedulable in the queue, and reports why. The driver deletes the victims as a part of that report.
+    /// Handles a pod that fits no node: searches for pods to preempt if that can help, nominates the pod for the node of the
+    /// plan, marks the pod as unschedulable in the queue, and reports why. The driver deletes the victims as a part of that
+    /// report.
     fn handle_unschedulable(&mut self, pod: Arc<PodInfo>, diagnosis: Diagnosis, now: Duration) {
         let is_possible = diagnosis.nodes > 0
             && pod.profile.preemption.is_some()

@@ -1,5 +1,5 @@
-//! Spreading and inter-pod affinity as running counts. Each rule of a pod has a tally of the pods that it counts in each domain, so
-//! assigning a pod changes a few numbers, and checking a node reads a few.
+//! Spreading and inter-pod affinity as running counts. Each rule of a pod has a tally of the pods that it counts in each domain,
+//! so assigning a pod changes a few numbers, and checking a node reads a few.
 
 pub mod domains;
 mod kept;

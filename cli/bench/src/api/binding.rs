@@ -61,8 +61,8 @@ async fn create_and_wait(pods: &Collection, clients: Vec<Client>, count: u64, mu
             let chunk = timeout(left, next_chunk(&mut watch)).await.context("no scheduler binds the pods")??;
             match chunk {
                 Some(chunk) => unread.extend_from_slice(&chunk),
-                // A busy server ends slow watches. The next one starts with all bound pods of its cache, because kube-apiserver may
-                // never confirm that the cache is up to date if its etcd is old.
+                // A busy server ends slow watches. The next one starts with all bound pods of its cache, because kube-apiserver
+                // may never confirm that the cache is up to date if its etcd is old.
                 None => (watch, unread) = (watcher.stream(&format!("{path}&resourceVersion=0")).await?, Vec::new()),
             }
             let complete = memchr::memrchr(b'\n', &unread).map_or(0, |end| end + 1);

@@ -21,7 +21,8 @@ pub struct Measured {
     pub p99_micros: u64,
 }
 
-/// Keeps `concurrent` queries open for some time. Each has an ID of its own, and is replaced by the next one when its response arrives.
+/// Keeps `concurrent` queries open for some time. Each has an ID of its own, and is replaced by the next one when its response
+/// arrives.
 pub fn measure(server: SocketAddr, services: u32, concurrent: u16, duration: Duration) -> Result<Measured> {
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
     socket.connect(server)?;

@@ -1,5 +1,5 @@
-//! Compares the gateway's proxy with nginx and Traefik: the same routes, backend, certificate and client, in alternating rounds. Each writes
-//! its access log, and tells the backend the client's address.
+//! Compares the gateway's proxy with nginx and Traefik: the same routes, backend, certificate and client, in alternating rounds.
+//! Each writes its access log, and tells the backend the client's address.
 
 mod load;
 mod proxies;

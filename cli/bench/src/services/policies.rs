@@ -1,5 +1,5 @@
-//! Measures network policies in a cluster with many of them and many pods: how soon a change is in force, and what a connection costs.
-//! Two pods are real. The others are objects with addresses, on nodes that do not exist.
+//! Measures network policies in a cluster with many of them and many pods: how soon a change is in force, and what a connection
+//! costs. Two pods are real. The others are objects with addresses, on nodes that do not exist.
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -24,8 +24,8 @@ use crate::{
     stopwatch::{median, now},
 };
 
-/// Each namespace has one policy for each of this many applications. All policies of `default` select the server, and together they
-/// name all pods.
+/// Each namespace has one policy for each of this many applications. All policies of `default` select the server, and together
+/// they name all pods.
 const APPLICATIONS: u32 = 10;
 const PODS_PER_NODE: u32 = 100;
 const POLICY: &str = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies/from-0";

@@ -143,7 +143,8 @@ pub fn new_request_id() -> HeaderValue {
     HeaderValue::from_bytes(&digits).unwrap_or(HeaderValue::from_static("unknown"))
 }
 
-/// The proxies that a request has passed. It is read before the route's filters and written after them, so that none can reset it.
+/// The proxies that a request has passed. It is read before the route's filters and written after them, so that none can reset
+/// it.
 pub struct Hops(Vec<HeaderValue>);
 
 impl Hops {

@@ -99,7 +99,8 @@ impl<'a> Forward<'a> {
         }
     }
 
-    /// Sends the request, and repeats it as the route's [`Retry`] allows. `last_endpoint` follows the attempts, for the access log.
+    /// Sends the request, and repeats it as the route's [`Retry`] allows. `last_endpoint` follows the attempts, for the access
+    /// log.
     ///
     /// A request is sent again only if the endpoint has not seen it, or if its method may be repeated and its whole body is
     /// buffered. If the first attempt fails because a reused connection was closed, the same endpoint gets the request on a new

@@ -11,7 +11,8 @@ const LINE_LIMIT_BYTES: usize = 107;
 /// They end with the length of the rest.
 const FIXED_BYTES: usize = 16;
 
-/// The client's address, and the port that it has connected to. `None` for a connection of the proxy itself, such as a health check.
+/// The client's address, and the port that it has connected to. `None` for a connection of the proxy itself, such as a health
+/// check.
 pub async fn read(stream: &mut TcpStream) -> io::Result<Option<(IpAddr, u16)>> {
     let mut header = Vec::new();
     read_more(stream, &mut header, SHORTEST_BYTES).await?;

@@ -30,8 +30,8 @@ pub struct Sockets {
 
 /// Sockets that are bound before the proxy gives up root, and do not listen yet.
 ///
-/// The kernel shares a port only between sockets that one user has created. An older proxy has root's sockets for the ports that it
-/// started with, and its own for later ones. Here the latter cannot be bound, and the first update opens them.
+/// The kernel shares a port only between sockets that one user has created. An older proxy has root's sockets for the ports that
+/// it started with, and its own for later ones. Here the latter cannot be bound, and the first update opens them.
 #[derive(Default)]
 pub struct Reserved(BTreeMap<SocketAddr, Socket>);
 

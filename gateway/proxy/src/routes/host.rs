@@ -69,7 +69,8 @@ impl Index {
     }
 }
 
-/// A path that is too complex for an expression matches it, so that it reaches no later rule. [`Rule::is_sure_of`] finds that out.
+/// A path that is too complex for an expression matches it, so that it reaches no later rule. [`Rule::is_sure_of`] finds that
+/// out.
 fn has_path(rule: &Rule, key: &str) -> bool {
     match &rule.path {
         PathMatch::Any => true,

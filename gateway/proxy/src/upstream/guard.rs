@@ -1,5 +1,5 @@
-//! Keeps the URLs of annotations and the names of ExternalName Services away from what only the cluster's administrator may reach.
-//! Each address is checked when the gateway connects to it, because a name can change its addresses at any time.
+//! Keeps the URLs of annotations and the names of ExternalName Services away from what only the cluster's administrator may
+//! reach. Each address is checked when the gateway connects to it, because a name can change its addresses at any time.
 
 use std::{io, net::IpAddr, sync::LazyLock};
 

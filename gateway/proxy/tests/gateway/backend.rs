@@ -1,5 +1,5 @@
-//! A server that responds with its name and the request that it has got. Some paths make it do other things, and so do the headers
-//! `x-NAME-code: 404` and `x-NAME-set: HEADER=VALUE`, in which NAME is the server's.
+//! A server that responds with its name and the request that it has got. Some paths make it do other things, and so do the
+//! headers `x-NAME-code: 404` and `x-NAME-set: HEADER=VALUE`, in which NAME is the server's.
 
 use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 

@@ -1,4 +1,5 @@
-//! Where the URLs of annotations may lead. Servers on loopback addresses stand for a node, a master and a server outside the cluster.
+//! Where the URLs of annotations may lead. Servers on loopback addresses stand for a node, a master and a server outside the
+//! cluster.
 
 use serde_json::{Value, json};
 use trireme_network::services::Backends;

@@ -233,8 +233,8 @@ impl Lab {
         Some(SocketAddr::new(self.address, port.internal))
     }
 
-    /// Sends `FRONT METHOD URL | HEADER | …` over a new connection. A URL may be a path, or start with its host. In place of a header,
-    /// `certificate: SECRET` gives the client one, and a line that starts with `PROXY` comes first on the connection.
+    /// Sends `FRONT METHOD URL | HEADER | …` over a new connection. A URL may be a path, or start with its host. In place of a
+    /// header, `certificate: SECRET` gives the client one, and a line that starts with `PROXY` comes first on the connection.
     pub async fn ask(&self, request: &str) -> String {
         let mut parts = request.split(" | ");
         let [front, method, url] = parts.next().unwrap().split(' ').collect::<Vec<_>>()[..] else { panic!("{request}") };

@@ -10,7 +10,8 @@ use crate::{
 };
 
 const METHODS: [&str; 8] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "TRACE"];
-/// What ingress-nginx tells the server. The empty ones are those that servers trust, and that a client could otherwise send itself.
+/// What ingress-nginx tells the server. The empty ones are those that servers trust, and that a client could otherwise send
+/// itself.
 const HEADERS: [(&str, &str); 7] = [
     ("x-original-url", "$scheme://$http_host$request_uri"),
     ("x-original-method", "$request_method"),

@@ -1,7 +1,7 @@
 //! Chooses a certificate for each name from the `tls` entries of all Ingresses of one front.
 //!
-//! A host gets the certificate of its [holder](super::hosts). Wildcards, the default certificate and names without rules stay with the
-//! namespace that has provided them so far.
+//! A host gets the certificate of its [holder](super::hosts). Wildcards, the default certificate and names without rules stay
+//! with the namespace that has provided them so far.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -177,8 +177,8 @@ impl<'a> Certificates<'a> {
         }
     }
 
-    /// The gateway takes the most specific name, so another namespace's wildcard can hide the certificate that a host relies on. Such a
-    /// host gets that certificate under its own name.
+    /// The gateway takes the most specific name, so another namespace's wildcard can hide the certificate that a host relies on.
+    /// Such a host gets that certificate under its own name.
     fn repeat_for_hidden_hosts<'s>(&'s self, plan: &mut Plan, chosen: &mut Chosen<'s>) {
         let default = chosen.get("").copied();
         let mut bytes_by_namespace: HashMap<&str, usize> = HashMap::new();

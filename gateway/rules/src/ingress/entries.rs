@@ -115,8 +115,8 @@ impl<'a> PathEntry<'a> {
         (self.path.is_some() && !self.is_exact()).then(|| format!("(?i)^(?:{})", self.written()))
     }
 
-    /// The expression that ingress-nginx makes of a path of any type, once one Ingress of the host uses expressions. It anchors only the
-    /// first of several alternatives.
+    /// The expression that ingress-nginx makes of a path of any type, once one Ingress of the host uses expressions. It anchors
+    /// only the first of several alternatives.
     pub fn nginx_regex(&self) -> String {
         format!("(?i)^{}", self.written())
     }

@@ -1,5 +1,5 @@
-//! Which namespace holds each host of one front. Several namespaces may have paths on a host, but only its holder decides about its
-//! certificate and about the requests that match none of its paths.
+//! Which namespace holds each host of one front. Several namespaces may have paths on a host, but only its holder decides about
+//! its certificate and about the requests that match none of its paths.
 
 use std::collections::BTreeMap;
 
@@ -27,8 +27,8 @@ pub struct Alias<'a> {
 }
 
 impl<'a> Hosts<'a> {
-    /// `ingresses` are sorted by age. A host stays with its holder, or else goes to a namespace that already serves it, or else to the
-    /// oldest Ingress.
+    /// `ingresses` are sorted by age. A host stays with its holder, or else goes to a namespace that already serves it, or else
+    /// to the oldest Ingress.
     pub fn new(ingresses: &[&'a Ingress], claims: &'a Claims, routes: &'a str) -> Hosts<'a> {
         let mut namespaces: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for ingress in ingresses {

@@ -53,7 +53,8 @@ impl<'a> Redirects<'a> {
         }
     }
 
-    /// ingress-nginx rewrites nothing if the path equals the target. Even a target that is invalid makes the other paths expressions.
+    /// ingress-nginx rewrites nothing if the path equals the target. Even a target that is invalid makes the other paths
+    /// expressions.
     pub fn rewrites(&self, entry: &PathEntry<'_>) -> bool {
         entry.path.is_some() && self.written_target.is_some_and(|target| target != entry.written())
     }

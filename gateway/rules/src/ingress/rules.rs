@@ -1,7 +1,7 @@
 //! The rules of each host, from the entries of all Ingresses of one front.
 //!
-//! A request that ingress-nginx would give to a protected path must not reach a shorter, open one. So a protected path also takes the
-//! requests that it matches as an expression, and it returns 503 to those that it cannot serve.
+//! A request that ingress-nginx would give to a protected path must not reach a shorter, open one. So a protected path also takes
+//! the requests that it matches as an expression, and it returns 503 to those that it cannot serve.
 
 use std::{
     cmp::Reverse,
@@ -61,7 +61,8 @@ struct Builder<'a> {
     barriers: Vec<(&'a str, Rank, Rule)>,
 }
 
-/// `readers` are sorted by age. Of entries in conflict, one of the namespace that serves the path now wins, and otherwise the oldest.
+/// `readers` are sorted by age. Of entries in conflict, one of the namespace that serves the path now wins, and otherwise the
+/// oldest.
 pub fn by_host<'a>(plan: &mut Plan, readers: &'a [Reader<'a>], servers: &'a Servers<'a>) -> BTreeMap<&'a str, Vec<(Rank, Rule)>> {
     let hosts = servers.hosts;
     let mut entries: Vec<(&Reader<'_>, PathEntry<'_>)> = Vec::new();
@@ -147,7 +148,8 @@ impl<'a> Builder<'a> {
         })
     }
 
-    /// As in ingress-nginx, one Ingress with expressions makes the open paths of the others expressions too, but only in its namespace.
+    /// As in ingress-nginx, one Ingress with expressions makes the open paths of the others expressions too, but only in its
+    /// namespace.
     fn match_as_sibling(&self, reader: &Reader<'_>, entry: &PathEntry<'_>) -> Option<PathMatch> {
         let has_sibling = self.regex_hosts.get(entry.host).is_some_and(|namespaces| namespaces.contains(reader.namespace()));
         if !has_sibling || reader.uses_regex(entry) || reader.options.is_protected() || entry.text() == "/" {
@@ -168,8 +170,8 @@ impl<'a> Builder<'a> {
         self.barriers.push((entry.host, Rank::Path(Reverse(directory.len()), Tier::Last), rule));
     }
 
-    /// Entries in conflict can differ in their type or in `use-regex`, so the winner may leave some of the loser's requests over. It
-    /// gets none of them if the loser is more specific, unless that would let one namespace close the path of another.
+    /// Entries in conflict can differ in their type or in `use-regex`, so the winner may leave some of the loser's requests over.
+    /// It gets none of them if the loser is more specific, unless that would let one namespace close the path of another.
     fn add_loser(&mut self, plan: &mut Plan, reader: &Reader<'_>, entry: &PathEntry<'a>, winner: usize) {
         let winner = &self.routes[winner];
         plan.warn(&reader.subject, "Conflict", format!("{} belongs to the Ingress {}", entry.describe(), winner.owner.name()));

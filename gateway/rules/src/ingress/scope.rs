@@ -17,7 +17,8 @@ use crate::{
     table::{BackendTls, Destination, External, ServicePort, Upstream},
 };
 
-/// The variables that may stand for the host of a URL. A client chooses their values, so only the gateway's own routes get such a request.
+/// The variables that may stand for the host of a URL. A client chooses their values, so only the gateway's own routes get such a
+/// request.
 const OWN_HOST: [&str; 4] = ["host", "http_host", "best_http_host", "server_name"];
 
 #[derive(Clone, Copy)]

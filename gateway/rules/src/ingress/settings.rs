@@ -1,4 +1,5 @@
-//! The settings of an IngressClass. They are in the ConfigMap that its `parameters` name, under the keys of ingress-nginx's ConfigMap.
+//! The settings of an IngressClass. They are in the ConfigMap that its `parameters` name, under the keys of ingress-nginx's
+//! ConfigMap.
 
 use std::collections::BTreeMap;
 

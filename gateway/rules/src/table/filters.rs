@@ -93,8 +93,8 @@ impl Filter {
         )
     }
 
-    /// Whether a request that avoids it may get something that it should not. The Gateway API's filters count, because a route can
-    /// protect a path by redirecting it or by removing a header.
+    /// Whether a request that avoids it may get something that it should not. The Gateway API's filters count, because a route
+    /// can protect a path by redirecting it or by removing a header.
     pub fn may_protect(&self) -> bool {
         self.restricts_access()
             || matches!(

@@ -35,8 +35,8 @@ enum Event {
     /// The next writes of claims take effect, and their responses are lost.
     LoseResponses(usize),
     LeaderChange,
-    /// Lets the scheduler run for some turns, so that the next event hits it in the middle of its writes.
-    Turns(usize),
+    /// Lets the scheduler run for some yields, so that the next event hits it in the middle of its writes.
+    Yields(usize),
     Seconds(u64),
 }
 
@@ -56,7 +56,7 @@ fn event() -> impl Strategy<Value = Event> {
         3 => (select(requests), select(vec![403, 500, 504])).prop_map(|((method, path), code)| Event::Refuse(method, path, code)),
         2 => (1..4_usize).prop_map(Event::LoseResponses),
         1 => Just(Event::LeaderChange),
-        5 => (1..12_usize).prop_map(Event::Turns),
+        5 => (1..12_usize).prop_map(Event::Yields),
         4 => (1..4_u64).prop_map(Event::Seconds),
     ]
 }
@@ -179,8 +179,8 @@ async fn run_events(events: Vec<Event>) {
                 tokio::time::sleep(Duration::from_millis(1)).await;
                 scheduler = start_scheduler(lossy_client(&api, &to_lose), number as u64);
             }
-            Event::Turns(turns) => {
-                for _ in 0..turns {
+            Event::Yields(yields) => {
+                for _ in 0..yields {
                     tokio::task::yield_now().await;
                 }
             }

@@ -24,8 +24,8 @@ struct Limit {
     noise: f64,
 }
 
-/// If no Event expired, their number would grow by a fifth between the two periods of a default run. The disk varies most, because
-/// the log is purged and RocksDB compacts in large steps.
+/// If no Event expired, their number would grow by a fifth between the two periods of a default run. The disk varies most,
+/// because the log is purged and RocksDB compacts in large steps.
 const LIMITS: [Limit; 3] = [
     Limit { name: "memory (MiB)", read: |sample| sample.memory_mib, growth_percent: 5.0, noise: 16.0 },
     Limit { name: "disk (MiB)", read: |sample| sample.disk_mib, growth_percent: 10.0, noise: 32.0 },
