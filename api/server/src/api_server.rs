@@ -111,7 +111,7 @@ impl ApiServer {
             kinds,
             feature_gates: config.feature_gates,
             watch_history: config.watch_history,
-            followers: vec![rbac.clone(), configurations.clone(), flow_schemas.clone(), api_services.clone(), node_feed.clone()],
+            observers: vec![rbac.clone(), configurations.clone(), flow_schemas.clone(), api_services.clone(), node_feed.clone()],
             clock: config.clock,
             random_seed: config.random_seed,
         }));

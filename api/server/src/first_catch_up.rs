@@ -11,7 +11,7 @@ use trireme_kinds::status::{Details, Status};
 
 /// How long after the start requests still wait. A small cluster catches up sooner, also if it must elect a leader first.
 const WAITING_TIME: Duration = Duration::from_secs(2);
-const RETRY_PAUSE: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Progress {
@@ -25,7 +25,7 @@ enum Progress {
 pub struct FirstCatchUp(watch::Sender<Progress>);
 
 impl FirstCatchUp {
-    /// From now on, [`Self::admit`] waits or refuses until [`Self::follow`] has returned.
+    /// From now on, [`Self::wait_or_reject`] waits or refuses until [`Self::follow`] has returned.
     pub fn begin(&self) {
         self.0.send_replace(Progress::Starting);
     }
@@ -34,7 +34,7 @@ impl FirstCatchUp {
     pub async fn follow<F: Future<Output = Result<(), Status>>>(&self, catch_up: impl Fn() -> F) {
         let catching_up = async {
             while catch_up().await.is_err() {
-                sleep(RETRY_PAUSE).await;
+                sleep(RETRY_DELAY).await;
             }
         };
         tokio::pin!(catching_up);
@@ -49,9 +49,11 @@ impl FirstCatchUp {
         *self.0.borrow() == Progress::CaughtUp
     }
 
+    /// Lets a request pass once this master has caught up. Shortly after the start it waits for that, and later it rejects at once.
+    ///
     /// # Errors
     /// 503 with `Retry-After`, as nothing has been done yet.
-    pub async fn admit(&self) -> Result<(), Status> {
+    pub async fn wait_or_reject(&self) -> Result<(), Status> {
         // Cannot fail, because `self` owns the sender.
         let _ = self.0.subscribe().wait_for(|progress| *progress != Progress::Starting).await.map(drop);
         if self.is_done() {
@@ -70,14 +72,14 @@ mod tests {
     use super::*;
 
     /// After how many seconds a request that arrives at the start gets which code, and the same for one that arrives later.
-    async fn answers(catches_up_after: u64) -> [(u64, u16); 2] {
+    async fn responses(catches_up_after: u64) -> [(u64, u16); 2] {
         let started = Instant::now();
         let at = |seconds| sleep_until(started + Duration::from_secs(seconds));
         let gate = FirstCatchUp::default();
         gate.begin();
         let request = async |arrival| {
             at(arrival).await;
-            let code = gate.admit().await.map_or_else(|status| status.code, |()| 200);
+            let code = gate.wait_or_reject().await.map_or_else(|status| status.code, |()| 200);
             (started.elapsed().as_secs(), code)
         };
         let following = gate.follow(|| async {
@@ -91,8 +93,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn requests_wait_for_a_short_start_and_are_refused_during_a_long_one() {
-        assert_eq!(answers(1).await, [(1, 200), (10, 200)]);
-        assert_eq!(answers(5).await, [(2, 503), (10, 200)]);
-        assert_eq!(answers(30).await, [(2, 503), (10, 503)]);
+        assert_eq!(responses(1).await, [(1, 200), (10, 200)]);
+        assert_eq!(responses(5).await, [(2, 503), (10, 200)]);
+        assert_eq!(responses(30).await, [(2, 503), (10, 503)]);
     }
 }

@@ -22,11 +22,11 @@ use crate::{
 pub const JOIN_PATHS: &str = "/trireme/v1/join/";
 
 impl Access {
-    /// The user as whom the request is carried out.
+    /// Authenticates the caller, applies impersonation, and authorizes the request. Returns the context in which the request runs.
     ///
     /// # Errors
     /// 401, 403, or 503 when this master cannot decide.
-    pub async fn admit_caller(
+    pub async fn authenticate_and_authorize(
         &self,
         connection: RequestContext,
         parts: &mut Parts,
@@ -47,7 +47,7 @@ impl Access {
         query: &Query,
         mut trail: Option<&mut Trail>,
     ) -> Result<RequestContext, Status> {
-        let console = ConsoleRoute::of(parts.uri.path()).filter(|_| self.config.has_console);
+        let console = if self.config.has_console { ConsoleRoute::of(parts.uri.path()) } else { None };
         let is_console = console.is_some();
         let is_joining = *route == Route::Other && parts.uri.path().starts_with(JOIN_PATHS);
         let is_open = is_joining || console.is_some_and(ConsoleRoute::is_open);
@@ -78,15 +78,15 @@ impl Access {
             // A permission for all paths must not reveal objects.
             for kind in &FED_KINDS {
                 let watch = Attributes { verb: "watch", group: kind.group, resource: kind.plural, ..Attributes::default() };
-                self.admit_request(&context, &watch).await?;
+                self.authorize_request(&context, &watch).await?;
             }
         } else {
-            self.admit_request(&context, &attributes).await?;
+            self.authorize_request(&context, &attributes).await?;
         }
         Ok(context)
     }
 
-    async fn admit_request(&self, context: &RequestContext, attributes: &Attributes<'_>) -> Result<(), Status> {
+    async fn authorize_request(&self, context: &RequestContext, attributes: &Attributes<'_>) -> Result<(), Status> {
         // The audit log names the first binding in Kubernetes' order. Masters and nodes have no use for roles.
         let needs_chain = context.audit.is_on() || context.is_in(MASTERS) || context.node_name().is_some();
         if !needs_chain && self.is_allowed_by_a_role(&context.user, attributes) {
@@ -105,7 +105,8 @@ impl Access {
     }
 }
 
-/// The loop only retries, so the log must say what is wrong. End-to-end tests fail when they find this line.
+/// Logs that a control loop was denied a request. The loop only retries, so the log must say what is wrong. End-to-end tests fail
+/// when they find this line.
 pub fn report_denial(context: &RequestContext, status: &Status) {
     if context.origin != Origin::Client && status.is_forbidden() {
         tracing::error!(error = status.message, "a control loop lacks a permission; check its ClusterRole and binding");

@@ -5,7 +5,10 @@ use trireme_kinds::{names::BuiltIn, registry::Resource, status::Status};
 use trireme_primitives::dns_settings::{DnsSettings, InvalidLine, SERVICE_NAME, SERVICE_NAMESPACE};
 use trireme_schema::json::Json;
 
-use super::plugin::{Draft, Plugin, WriteRequest};
+use super::{
+    plan_error::PlanError,
+    plugin::{Draft, Plugin, WriteRequest},
+};
 
 pub struct ValidDnsSettings;
 
@@ -15,7 +18,7 @@ impl Plugin for ValidDnsSettings {
         resource.is(BuiltIn::Services)
     }
 
-    async fn review(&self, _: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
+    async fn review(&self, _: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), PlanError> {
         let metadata = draft.object.at("metadata");
         if metadata["namespace"] != SERVICE_NAMESPACE || metadata["name"] != SERVICE_NAME {
             return Ok(());
@@ -23,7 +26,7 @@ impl Plugin for ValidDnsSettings {
         let (_, invalid) = DnsSettings::parse(|key| metadata["annotations"][key].as_str());
         match invalid.first() {
             Some(InvalidLine { annotation, line, why }) => {
-                Err(Status::bad_request(format!("the annotation {annotation} has the invalid line {line:?}: {why}")))
+                Err(Status::bad_request(format!("the annotation {annotation} has the invalid line {line:?}: {why}")).into())
             }
             None => Ok(()),
         }

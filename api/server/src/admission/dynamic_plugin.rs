@@ -7,7 +7,8 @@ use trireme_schema::json::Json;
 use trireme_storage::model::Operation;
 
 use super::{
-    dynamic::{Dynamic, GROUP, Interruption, Reinvocation, Request, marker_key},
+    dynamic::{Dynamic, GROUP, Reinvocation, Request, marker_key},
+    plan_error::PlanError,
     plugin::{Draft, Plugin, WriteRequest},
 };
 use crate::objects::{metadata, target::TransactionExtras};
@@ -23,7 +24,7 @@ impl Dynamic {
         request: &Request<'_>,
         draft: &mut Draft<'_>,
         reinvocation: &mut Reinvocation,
-    ) -> Result<(), Status> {
+    ) -> Result<(), PlanError> {
         let object = &mut draft.object;
         if let Some(old) = draft.old {
             self.mutate(request, object, old, reinvocation).await?;
@@ -32,7 +33,7 @@ impl Dynamic {
         }
         let removed = SERVERS_FIELDS.map(|path| object.remove_at(path).unwrap_or_default());
         let base = metadata::text(object, "generateName").to_owned();
-        let hidden_name = draft.has_generated_name.then(|| object.remove_at("metadata.name")).flatten();
+        let hidden_name = if draft.has_generated_name { object.remove_at("metadata.name") } else { None };
         let name = if draft.has_generated_name { "" } else { request.name };
         self.mutate(&Request { name, ..*request }, object, &Value::Null, reinvocation).await?;
 
@@ -40,7 +41,8 @@ impl Dynamic {
         if !namespace.is_empty() && write.target.namespace.as_ref().is_some_and(|expected| expected != namespace) {
             return Err(Status::bad_request(
                 "the namespace of the provided object does not match the namespace sent on the request",
-            ));
+            )
+            .into());
         }
         draft.has_generated_name = metadata::name(object).is_empty();
         let name = match (metadata::name(object), hidden_name, metadata::text(object, "generateName")) {
@@ -56,21 +58,34 @@ impl Dynamic {
     }
 }
 
-/// Ends the plan if the mutations have renamed a new object: its key is then another one.
-pub fn follow_renaming(write: &WriteRequest<'_>, request: &Request<'_>, draft: &Draft<'_>) -> Result<(), Status> {
+/// Checks that the mutations have left the name of a new object alone.
+///
+/// # Errors
+/// [`PlanError::Renamed`] if the write can start over under the new name, or 400 if the name was in the path of the request.
+pub fn check_name_unchanged(write: &WriteRequest<'_>, request: &Request<'_>, draft: &Draft<'_>) -> Result<(), PlanError> {
     let name = metadata::name(&draft.object);
-    match (request.attempts, write.name_in_path) {
-        _ if draft.old.is_some() || name == write.target.name => Ok(()),
-        (Some(attempts), "") => Err(attempts.interrupt(Interruption::Renamed(name.to_owned()))),
-        (_, in_path) => {
-            Err(Status::bad_request(format!("the name of the object ({name}) does not match the name on the URL ({in_path})")))
-        }
+    if draft.old.is_some() || name == write.target.name {
+        return Ok(());
     }
+    let in_path = write.name_in_path;
+    if request.webhook_results.is_some() && in_path.is_empty() {
+        return Err(PlanError::Renamed(name.to_owned()));
+    }
+    Err(Status::bad_request(format!("the name of the object ({name}) does not match the name on the URL ({in_path})")).into())
 }
 
+/// The write of the marker key, if objects of this resource configure webhooks or policies.
 fn marker(resource: &Resource) -> TransactionExtras {
-    let operations = (resource.group == GROUP).then(|| Operation::put(marker_key(), ""));
-    TransactionExtras { operations: operations.into_iter().collect(), ..TransactionExtras::default() }
+    let mut extras = TransactionExtras::default();
+    if resource.group == GROUP {
+        extras.operations.push(Operation::put(marker_key(), ""));
+    }
+    extras
+}
+
+/// Whether an update leaves the rules in a webhook configuration, a policy or a binding as they are.
+fn has_same_rules(old: &Value, new: &Value) -> bool {
+    old["spec"] == new["spec"] && old["webhooks"] == new["webhooks"]
 }
 
 #[async_trait]
@@ -79,13 +94,14 @@ impl Plugin for Dynamic {
         true
     }
 
-    async fn validate(&self, write: &WriteRequest<'_>, draft: &Draft<'_>) -> Result<TransactionExtras, Status> {
+    async fn review(&self, write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), PlanError> {
         if let Some(request) = &draft.dynamic_request {
             Dynamic::validate(self, request, &draft.object, draft.old.unwrap_or_default()).await?;
         }
-        let keeps_rules = |old: &Value| ["spec", "webhooks"].iter().all(|field| old[field] == draft.object[field]);
-        let changes_rules = write.target.resource.group == GROUP && !draft.old.is_some_and(keeps_rules);
-        Ok(if changes_rules { marker(&write.target.resource) } else { TransactionExtras::default() })
+        if write.target.resource.group == GROUP && !draft.old.is_some_and(|old| has_same_rules(old, &draft.object)) {
+            draft.extras.extend(marker(&write.target.resource));
+        }
+        Ok(())
     }
 
     async fn release(&self, write: &WriteRequest<'_>, _object: &Value) -> Result<TransactionExtras, Status> {

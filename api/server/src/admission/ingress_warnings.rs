@@ -12,7 +12,10 @@ use trireme_kinds::{
 };
 use trireme_schema::json::Json;
 
-use super::plugin::{Draft, Plugin, WriteRequest};
+use super::{
+    plan_error::PlanError,
+    plugin::{Draft, Plugin, WriteRequest},
+};
 use crate::objects::Objects;
 
 /// An annotation names a ConfigMap, which names a Service, which is an alias of another.
@@ -35,8 +38,11 @@ impl Plugin for IngressWarnings {
         resource.is(BuiltIn::Ingresses) || resource.is(BuiltIn::IngressClasses)
     }
 
-    async fn review(&self, write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
-        let Some(reviewer) = self.0.filter(|_| draft.part != Part::Status) else { return Ok(()) };
+    async fn review(&self, write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), PlanError> {
+        let Some(reviewer) = self.0 else { return Ok(()) };
+        if draft.part == Part::Status {
+            return Ok(());
+        }
         let mut known = vec![with_kind(draft.object.clone(), &write.target.resource.kind)];
         // One manifest often has the Ingress and what it refers to.
         write.objects.catch_up().await?;

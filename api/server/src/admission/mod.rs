@@ -18,11 +18,11 @@ mod external_ips;
 pub mod ingress_warnings;
 mod limit_ranger;
 pub mod limited_resources;
-mod limits_fence;
 mod namespace;
 pub mod node_restriction;
 mod node_taint;
 mod optional;
+mod plan_error;
 mod plugin;
 mod pod;
 pub mod pod_groups;
@@ -36,6 +36,7 @@ mod runtime_class;
 pub mod service;
 mod service_account;
 pub mod settings;
+mod stale_limits;
 mod storage_protection;
 pub mod switches;
 
@@ -46,13 +47,14 @@ use trireme_kinds::status::Status;
 use trireme_primitives::ip_cidr::IpCidr;
 
 use self::{
-    dynamic::{Dynamic, Reinvocation, Request},
+    dynamic::{Dynamic, Reinvocation, Request, WebhookResults},
     optional::{event_rate, image_policy, namespaces, node_selector, owner_permissions, pods, tolerations},
     service::cidrs::ServiceCidrs,
     settings::AdmissionSettings,
     switches::PluginSwitches,
 };
 pub use self::{
+    plan_error::PlanError,
     plugin::{Draft, Plugin, WriteRequest},
     pod_topology::copy_topology_labels,
 };
@@ -87,7 +89,7 @@ impl Admission {
             ("NamespaceExists", Arc::new(namespaces::NamespaceExists)),
             (ALWAYS, Arc::new(crd::CrdLifecycle)),
             (ALWAYS, Arc::new(crd_limit::CrdLimit)),
-            (ALWAYS, Arc::new(limits_fence::LimitsFence)),
+            (ALWAYS, Arc::new(stale_limits::StaleLimitsGuard)),
             // The rules of single kinds, in Kubernetes' order.
             ("LimitPodHardAntiAffinityTopology", Arc::new(pods::HostAntiAffinityOnly)),
             ("LimitRanger", Arc::new(limit_ranger::LimitRanger)),
@@ -153,7 +155,7 @@ impl Admission {
     }
 
     /// Runs before the kind prepares and validates an object.
-    pub async fn mutate(&self, write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
+    pub async fn mutate(&self, write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), PlanError> {
         if write.context.node_name().is_some() {
             for plugin in self.plugins(write) {
                 plugin.check_sent(write, draft).await?;
@@ -161,7 +163,7 @@ impl Admission {
         }
         self.mutate_by_plugins(write, draft).await?;
         if let Some(request) = draft.dynamic_request {
-            draft.extras.compares.extend(self.dynamic.fence(&request));
+            draft.extras.compares.extend(self.dynamic.stale_rules_compare(&request));
             if self.dynamic.concerns(&request) {
                 Box::pin(self.mutate_dynamically(write, &request, draft)).await?;
             }
@@ -185,8 +187,8 @@ impl Admission {
         write: &WriteRequest<'_>,
         request: &Request<'_>,
         draft: &mut Draft<'_>,
-    ) -> Result<(), Status> {
-        if let Some(earlier) = request.attempts.and_then(|attempts| attempts.mutated()) {
+    ) -> Result<(), PlanError> {
+        if let Some(earlier) = request.webhook_results.and_then(WebhookResults::mutated) {
             draft.object = earlier;
             return Ok(());
         }
@@ -196,21 +198,26 @@ impl Admission {
             self.mutate_by_plugins(write, draft).await?;
             self.dynamic.mutate_draft(write, request, draft, &mut reinvocation).await?;
         }
-        let named = dynamic_plugin::follow_renaming(write, request, draft);
-        if let Some(attempts) = request.attempts {
-            attempts.keep_mutated(&draft.object);
+        let name_check = dynamic_plugin::check_name_unchanged(write, request, draft);
+        if let Some(results) = request.webhook_results {
+            match name_check {
+                Err(PlanError::Renamed(_)) => results.keep_renamed(&draft.object),
+                _ => results.keep_mutated(&draft.object),
+            }
         }
-        named
+        name_check
     }
 
-    /// Runs when the kind has accepted an object.
-    pub async fn finish(&self, write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
+    /// Runs when the kind has accepted an object: allocates values such as cluster IPs, and then runs validating admission, with
+    /// quota last.
+    pub async fn allocate_and_validate(&self, write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), PlanError> {
         let resource = &write.target.resource;
-        let needed = (resource.group == dynamic::GROUP).then(|| dynamic::plugin_of(&resource.plural));
-        let disabled = needed.filter(|name| !self.switches.is_on(name));
-        draft
-            .warnings
-            .extend(disabled.map(|name| format!("this {} has no effect: the plugin {name} is disabled", resource.kind)));
+        if resource.group == dynamic::GROUP {
+            let name = dynamic::plugin_of(&resource.plural);
+            if !self.switches.is_on(name) {
+                draft.warnings.push(format!("this {} has no effect: the plugin {name} is disabled", resource.kind));
+            }
+        }
         for plugin in self.plugins(write) {
             plugin.allocate(write, draft).await?;
         }
@@ -221,7 +228,10 @@ impl Admission {
     }
 
     pub fn check_delete(&self, write: &WriteRequest<'_>) -> Result<(), Status> {
-        self.plugins(write).try_for_each(|plugin| plugin.check_delete(write))
+        for plugin in self.plugins(write) {
+            plugin.check_delete(write)?;
+        }
+        Ok(())
     }
 
     /// The operations that release what a removed object had allocated.

@@ -7,7 +7,7 @@ use trireme_kinds::{
     status::Status,
 };
 
-use super::dynamic::Request;
+use super::{dynamic::Request, plan_error::PlanError};
 use crate::{
     caller::context::RequestContext,
     objects::{
@@ -88,8 +88,8 @@ pub trait Plugin: Send + Sync {
         Ok(TransactionExtras::default())
     }
 
-    /// Replaces [`Plugin::validate`] in a plug-in that also warns. It must not change the object.
-    async fn review(&self, write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
+    /// Replaces [`Plugin::validate`] in a plug-in that also warns, or that calls admission webhooks. It must not change the object.
+    async fn review(&self, write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), PlanError> {
         let extras = self.validate(write, draft).await?;
         draft.extras.extend(extras);
         Ok(())

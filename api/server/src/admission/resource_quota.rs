@@ -24,8 +24,8 @@ use trireme_storage::model::{Compare, Operation};
 use super::{
     device_status_permissions::may_allocate,
     limited_resources::LimitedResources,
-    limits_fence::can_raise_usage,
     plugin::{Draft, Plugin, WriteRequest},
+    stale_limits::can_raise_usage,
 };
 use crate::{
     access::Access,

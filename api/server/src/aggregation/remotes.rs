@@ -19,7 +19,7 @@ use trireme_storage::model::Revision;
 use crate::{
     metric_labels::Labels,
     metrics_api::resources::{CUSTOM_GROUP, USAGE_GROUP},
-    objects::cache::{FollowedChange, Follower},
+    objects::cache::{ChangeObserver, ObservedChange},
     outbound::webhook::connections::Client,
 };
 
@@ -164,10 +164,10 @@ impl ApiServices {
         });
     }
 
-    fn change(&self, changes: &[FollowedChange], keeps_others: bool) {
+    fn change(&self, changes: &[ObservedChange], keeps_others: bool) {
         self.current.send_modify(|remotes| {
             let mut changed = if keeps_others { remotes.0.clone() } else { BTreeMap::new() };
-            for FollowedChange { path, object, .. } in changes {
+            for ObservedChange { path, object, .. } in changes {
                 match object.as_ref().and_then(|object| self.read(&object.value(), remotes.named(path))) {
                     Some(remote) => changed.insert(path.clone(), remote),
                     None => changed.remove(path),
@@ -193,16 +193,16 @@ impl ApiServices {
     }
 }
 
-impl Follower for ApiServices {
-    fn follows(&self, segment: &str) -> bool {
+impl ChangeObserver for ApiServices {
+    fn observes(&self, segment: &str) -> bool {
         segment == "apiregistration.k8s.io/apiservices"
     }
 
-    fn apply(&self, changes: &[FollowedChange], _: Revision) {
+    fn apply(&self, changes: &[ObservedChange], _: Revision) {
         self.change(changes, true);
     }
 
-    fn replace(&self, objects: &[FollowedChange], _: Revision) {
+    fn replace(&self, objects: &[ObservedChange], _: Revision) {
         self.change(objects, false);
     }
 }

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use trireme_kinds::{registry::Resource, status::Status};
 
 use super::converter::{Conversions, Converter};
-use crate::objects::cache::{CacheEvent, Filter, WatchEvent};
+use crate::objects::cache::{Filter, ObjectChange, WatchEvent};
 
 /// The changes that a watch has received from the cache, but has not converted or compared with its selectors yet.
 pub struct UnconvertedEvents {
     resource: Arc<Resource>,
     filter: Arc<Filter>,
-    changes: Vec<CacheEvent>,
+    changes: Vec<ObjectChange>,
     size_bytes: usize,
 }
 
@@ -26,9 +26,9 @@ impl UnconvertedEvents {
         self.size_bytes
     }
 
-    pub fn push(&mut self, change: &CacheEvent) {
+    pub fn push(&mut self, change: &ObjectChange) {
         self.size_bytes += change.size_bytes();
-        self.changes.push(CacheEvent::new(change.revision, change.current.clone(), change.previous.clone()));
+        self.changes.push(ObjectChange::new(change.revision, change.current.clone(), change.previous.clone()));
     }
 
     /// Takes all changes, and returns the watcher's events for them in the same order.
@@ -41,7 +41,8 @@ impl UnconvertedEvents {
         let task = tokio::spawn(async move {
             let objects = changes.iter_mut().flat_map(|change| [&mut change.previous, &mut change.current]).flatten().collect();
             Converter::of(&conversions, &resource).ok_or_else(Status::unknown_path)?.replace(objects).await?;
-            let select = |change: CacheEvent| Some(WatchEvent { kind: change.kind_for(&filter)?, change: Arc::new(change) });
+            let select =
+                |change: ObjectChange| Some(WatchEvent { kind: change.event_type_for(&filter)?, change: Arc::new(change) });
             Ok(changes.into_iter().filter_map(select).collect())
         });
         task.await.map_err(|error| Status::internal(error.to_string()))?

@@ -31,7 +31,7 @@ use crate::{
         metrics::FairnessMetrics,
         queues::Queues,
     },
-    objects::cache::{FollowedChange, Follower},
+    objects::cache::{ChangeObserver, ObservedChange},
 };
 
 pub const GROUP: &str = "flowcontrol.apiserver.k8s.io";
@@ -137,14 +137,14 @@ impl FlowSchemas {
     }
 }
 
-impl Follower for FlowSchemas {
-    fn follows(&self, segment: &str) -> bool {
+impl ChangeObserver for FlowSchemas {
+    fn observes(&self, segment: &str) -> bool {
         segment.split_once('/').is_some_and(|(group, _)| group == GROUP)
     }
 
-    fn apply(&self, changes: &[FollowedChange], _: Revision) {
+    fn apply(&self, changes: &[ObservedChange], _: Revision) {
         let mut stored = self.stored.lock();
-        for FollowedChange { segment, path, object } in changes {
+        for ObservedChange { segment, path, object } in changes {
             let key = (segment.rsplit('/').next().unwrap_or_default().to_owned(), path.clone());
             match object {
                 Some(object) => stored.insert(key, object.value()),
@@ -154,7 +154,7 @@ impl Follower for FlowSchemas {
         self.configure(&stored);
     }
 
-    fn replace(&self, objects: &[FollowedChange], at: Revision) {
+    fn replace(&self, objects: &[ObservedChange], at: Revision) {
         self.stored.lock().clear();
         self.apply(objects, at);
     }

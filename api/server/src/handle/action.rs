@@ -23,11 +23,13 @@ pub enum Action {
     List,
     Watch,
     Create,
+    /// The part is the object itself, or a subresource such as `status` that writes some of its fields.
     Update(Part),
     Patch(Part),
     Delete,
     DeleteCollection,
-    /// A subresource that is a document, or a kind that is not stored.
+    /// One request and one response with a handler of its own: a subresource such as `scale` or `eviction`, or a kind that is not
+    /// stored, such as a TokenReview.
     Document {
         verb: &'static str,
         handler: DocumentHandler,
@@ -85,7 +87,7 @@ impl Action {
                 Some(name) if resource.is_custom() => Status::not_found(resource, name),
                 _ => Status::unknown_path(),
             })?;
-            return of_subresource(handler, path, method);
+            return subresource_action(handler, path, method);
         }
         let action = match (request_verb(method, path, query), path.name.is_some()) {
             ("watch", _) => Ok(Self::Watch),
@@ -106,7 +108,7 @@ impl Action {
     }
 }
 
-fn of_subresource(handler: &Handler, path: &ResourcePath, method: &Method) -> Result<Action, Status> {
+fn subresource_action(handler: &Handler, path: &ResourcePath, method: &Method) -> Result<Action, Status> {
     if !matches!(handler, Handler::Proxy(_)) && path.rest.contains(|letter| letter != '/') {
         return Err(Status::unknown_path());
     }

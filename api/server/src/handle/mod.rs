@@ -1,4 +1,4 @@
-//! The steps of every request: find its route, admit the caller, answer it, record it, compress the response.
+//! The steps of every request: find its route, authenticate and authorize the caller, run it, record it, compress the response.
 
 mod action;
 mod aggregated;
@@ -37,7 +37,7 @@ use crate::{
 };
 
 impl ApiServer {
-    /// Answers one request. `connection` has the user of the client certificate. Only here does an error become a response.
+    /// Handles one request. `connection` has the user of the client certificate. Only here does an error become a response.
     pub(crate) async fn handle(
         self: Arc<Self>,
         connection: RequestContext,
@@ -56,15 +56,15 @@ impl ApiServer {
         let mut trail = self.audit.as_ref().and_then(|audit| Trail::new(audit, &request));
         let mut notes = Notes::default();
 
-        let answering = self.respond(connection, request, &mut notes, trail.as_deref_mut());
-        let answered = AssertUnwindSafe(answering).catch_unwind().instrument(span).await.unwrap_or_else(|_| {
+        let responding = self.respond(connection, request, &mut notes, trail.as_deref_mut());
+        let result = AssertUnwindSafe(responding).catch_unwind().instrument(span).await.unwrap_or_else(|_| {
             if let Some(trail) = &mut trail {
                 trail.note_panic();
             }
             tracing::error!("a request handler panicked");
             Err(Status::internal("This request caused the server to fail; see the server's log."))
         });
-        let mut response = answered.unwrap_or_else(|status| respond::error_response(&status));
+        let mut response = result.unwrap_or_else(|status| respond::error_response(&status));
         add_warnings(&mut response, &notes.warnings);
         if let Some(flow) = &notes.flow {
             flow.add_headers(response.headers_mut());
@@ -104,17 +104,19 @@ impl ApiServer {
                 && self.is_ready();
             // A master with corrupt data never catches up, and has a response of its own.
             if !reads_cache && self.objects.store().check_serving().is_ok() {
-                Box::pin(self.first_catch_up.admit()).await?;
+                Box::pin(self.first_catch_up.wait_or_reject()).await?;
             }
         }
         let proof = console::proof(&connection, &request);
         let (mut parts, body) = request.into_parts();
-        let context = self.access.admit_caller(connection, &mut parts, &route, &query, trail).await?;
+        let context = self.access.authenticate_and_authorize(connection, &mut parts, &route, &query, trail).await?;
         router::ambiguity::check_segments(parts.uri.path(), &route)?;
         notes.flow =
             self.flow_schemas.flow_of(&context, &RequestAttributes::new(&parts.method, parts.uri.path(), &route, &query).get());
         let call = Call { context, parts, query, flow: notes.flow.clone() };
-        if let Some((console, route)) = self.settings.console.as_deref().zip(ConsoleRoute::of(call.parts.uri.path())) {
+        if let Some(console) = self.settings.console.as_deref()
+            && let Some(route) = ConsoleRoute::of(call.parts.uri.path())
+        {
             return Box::pin(console::respond(self, console, &call, route, proof, body)).await;
         }
         if let Some(remote) = aggregated::remote_of(self, &route)? {

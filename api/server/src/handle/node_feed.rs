@@ -20,7 +20,7 @@ const MAX_DURATION: Duration = Duration::from_secs(1800);
 pub async fn respond(server: &Arc<ApiServer>, call: Call) -> Result<Response<ResponseBody>, Status> {
     let after = call.query.non_empty(AFTER).map_or(Ok(0), str::parse::<u64>);
     let after = after.map_err(|_| Status::bad_request(format!("{AFTER} must be a revision")))?;
-    server.first_catch_up.admit().await?;
+    server.first_catch_up.wait_or_reject().await?;
     let permit = server.limits.open_node_feed(&call.context.user.name)?;
     server.objects.catch_up().await?;
     // A position in the future is from other data, for example from before a restore.

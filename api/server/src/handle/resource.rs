@@ -18,9 +18,7 @@ use crate::{
     fairness::Seat,
     flow_schemas,
     http::{
-        body::{
-            RequestBody, ResponseBody, {self},
-        },
+        body::{self, RequestBody, ResponseBody},
         negotiate::{MediaType, negotiate},
         request::ApiRequest,
         respond,
@@ -34,17 +32,14 @@ use crate::{
     },
     limits::{caller_class::CallerClass, work_pool::HEAVY_BYTES},
     metrics::RequestLabels,
-    metrics_api::{
-        resources::CUSTOM_GROUP,
-        {self},
-    },
+    metrics_api::{self, resources::CUSTOM_GROUP},
     objects::{keys, store_error::status_of},
     subresource::{connect_options, handler::StreamHandler},
     verbs,
 };
 
-/// The groups whose objects decide about other requests.
-const RULE_GROUPS: [&str; 4] = [rbac::GROUP, dynamic::GROUP, flow_schemas::GROUP, "apiregistration.k8s.io"];
+/// The groups whose objects govern other requests: roles, webhooks and admission policies, flow schemas, and APIServices.
+const POLICY_GROUPS: [&str; 4] = [rbac::GROUP, dynamic::GROUP, flow_schemas::GROUP, "apiregistration.k8s.io"];
 
 pub async fn respond(
     server: &Arc<ApiServer>,
@@ -67,9 +62,9 @@ pub async fn respond(
     let resource = find_resource(server, &call, &path).await?;
     let action = Action::find(&resource, &path, &call.query, &call.parts.method)?;
     if let Action::Stream { handler, .. } = action {
-        // The other server decides what it answers, and what its query means.
+        // The other server decides what it responds, and what its query means.
         notes.labels = RequestLabels::new("connect", &path);
-        return Box::pin(stream(server, handler, call, (resource, path), body, &mut notes.warnings)).await;
+        return Box::pin(stream(server, handler, call, resource, path, body, &mut notes.warnings)).await;
     }
     let accepted = negotiate(WatchSocket::accept(&call.parts, &call.query).or(call.header(header::ACCEPT)), &resource)?;
     let accepted = if call.query.flag("pretty") { accepted.pretty() } else { accepted };
@@ -83,7 +78,7 @@ pub async fn respond(
     let options = call.response_options(accepted, include, server.objects.now());
     let time_limit = time_limit(&call.query)?;
     let socket = if matches!(action, Action::Watch) { WatchSocket::requested(&mut call.parts, &call.context) } else { None };
-    let changes_rules = RULE_GROUPS.contains(&&*path.group) && !action.only_reads();
+    let changes_policy = POLICY_GROUPS.contains(&&*path.group) && !action.only_reads();
     let request = ApiRequest {
         user_agent: call.header(header::USER_AGENT).unwrap_or_default().to_owned(),
         content_type: call.header(header::CONTENT_TYPE).map(str::to_owned),
@@ -102,12 +97,12 @@ pub async fn respond(
     drop(call.parts);
 
     let running = read_and_run(server, action, body, request, seat, &mut notes.warnings);
-    let answered = tokio::time::timeout(time_limit, running).await;
-    if changes_rules {
+    let result = tokio::time::timeout(time_limit, running).await;
+    if changes_policy {
         // The next request to this master must find a permission revoked, or a webhook gone.
         let _ = server.objects.caches().wait_for(server.objects.store().revision()).await;
     }
-    let (mut reply, seat) = answered.map_err(|_| timed_out())??;
+    let (mut reply, seat) = result.map_err(|_| timed_out())??;
     let seats_of_list = match &reply {
         ApiResponse::List(list) => seat.admit_list(|| list.objects.iter().map(|object| object.json.len()).sum()).await?,
         _ => None,
@@ -142,22 +137,24 @@ async fn stream(
     server: &Arc<ApiServer>,
     handler: StreamHandler,
     Call { context, parts, query, .. }: Call,
-    (resource, path): (Arc<Resource>, ResourcePath),
+    resource: Arc<Resource>,
+    path: ResourcePath,
     body: RequestBody,
     warnings: &mut Vec<String>,
 ) -> Result<Response<ResponseBody>, Status> {
     let permit = server.limits.open_stream(&context.user.name)?;
     let mut request = StreamRequest { context, resource, path, query, parts, permit: permit.clone() };
-    let of_admission = Warnings::default();
-    let admitted = connect_options::admit(server, &mut request, &of_admission).await;
-    *warnings = of_admission.into_vec();
+    let admission_warnings = Warnings::default();
+    let admitted = connect_options::admit(server, &mut request, &admission_warnings).await;
+    *warnings = admission_warnings.into_vec();
     admitted?;
     let mut response = handler(server, request, body).await?;
     response.extensions_mut().insert(Arc::downgrade(&permit));
     Ok(response.map(|body| body::keeping(body, permit)))
 }
 
-/// Returns the seat of a list, which has most of its work before it.
+/// Reads the body and runs the verb, on the work pool if it is expensive. A list keeps its seat, which is returned, because its
+/// objects are still to be encoded. Every other request gives up its seat here.
 async fn read_and_run(
     server: &Arc<ApiServer>,
     action: Action,
@@ -193,24 +190,27 @@ async fn read_and_run(
     Ok((response?, Seat::default()))
 }
 
-/// Whether a request may need more than about a millisecond of processor time.
+/// Whether a request may need more than about a millisecond of CPU time.
 fn is_heavy(server: &ApiServer, action: Action, request: &ApiRequest) -> bool {
     if action.only_reads() {
         return false;
     }
-    let stored = || {
-        let path = keys::object_path(request.namespace.as_deref(), request.name.as_deref()?);
-        server.objects.caches().get(&request.resource)?.object(&path)
-    };
     // A short JSON patch can copy a lot of data, and a short YAML document can repeat its anchors.
     let media_type = MediaType::parse(request.content_type.as_deref().unwrap_or_default()).essence;
     let can_grow = media_type.contains("json-patch") || media_type.contains("yaml");
-    // The rules of a custom kind can take long for a small object, and so can checking them.
-    let has_rules = request.resource.is_custom() || request.resource.group == "apiextensions.k8s.io";
+    // The validation rules of a custom kind can take long even for a small object, and so can compiling the rules of a CRD.
+    let has_custom_validation = request.resource.is_custom() || request.resource.group == "apiextensions.k8s.io";
     request.body.len() > HEAVY_BYTES
-        || has_rules
+        || has_custom_validation
         || can_grow && !request.body.is_empty()
-        || stored().is_some_and(|object| object.json.len() > HEAVY_BYTES)
+        || cached_size_bytes(server, request).is_some_and(|size| size > HEAVY_BYTES)
+}
+
+/// The size of the object that the request names, if the cache has it.
+fn cached_size_bytes(server: &ApiServer, request: &ApiRequest) -> Option<usize> {
+    let path = keys::object_path(request.namespace.as_deref(), request.name.as_deref()?);
+    let object = server.objects.caches().get(&request.resource)?.object(&path)?;
+    Some(object.json.len())
 }
 
 /// Runs the action. The futures are boxed because that of some verbs is large.
@@ -229,7 +229,7 @@ fn run<'a>(
         Action::Delete => verbs::delete::delete(server, request).boxed(),
         Action::DeleteCollection => verbs::delete_collection::delete_collection(server, request).boxed(),
         Action::Document { handler, .. } => handler(server, request),
-        // `stream` has answered it.
+        // `respond` has passed such a request to `stream`.
         Action::Stream { .. } => std::future::ready(Err(Status::unknown_path())).boxed(),
     }
 }

@@ -148,7 +148,7 @@ impl Expiry<'_> {
                 transaction.compares.push(Compare::mod_revision(key.clone(), event.revision));
                 transaction.success.push(Operation::delete(key));
             }
-            transaction.success = revisions::separate(caches, transaction.success);
+            transaction.success = revisions::one_revision_per_object(caches, transaction.success);
             let result = self.objects.store().transact(transaction).await?;
             // This also keeps the deletions from outrunning the caches, which all reads wait for.
             let caught_up = caches.wait_for(self.objects.store().revision()).await;

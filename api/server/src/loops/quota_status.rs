@@ -38,7 +38,7 @@ use crate::{
         metadata,
         target::{Current, WriteTarget},
     },
-    write::{Modification, Plan, Write, phases::plan_update},
+    write::{Modification, Plan, PlanError, Write, phases::plan_update},
 };
 
 /// How often the counted objects are checked for changes. A change of a quota ends the wait after the shorter time.
@@ -149,7 +149,7 @@ impl Counter {
 
 #[async_trait]
 impl Modification for Counter {
-    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status> {
+    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, PlanError> {
         let objects = write.objects();
         let current = current.ok_or_else(|| write.target.not_found())?;
         objects.caches().wait_for(current.revision).await.map_err(|_| Status::unavailable("the watch cache is behind"))?;

@@ -29,7 +29,7 @@ use self::{
 };
 use crate::{
     limits::work_pool::run_blocking,
-    objects::cache::{FollowedChange, Follower},
+    objects::cache::{ChangeObserver, ObservedChange},
 };
 
 const LIMITS: LogLimits = LogLimits { batch_bytes: 256 * 1024, small_bytes: 256 * 1024, deletions: 2000 };
@@ -86,12 +86,12 @@ fn pause(readers: usize, size_bytes: usize) -> Duration {
     waking.max(Duration::from_secs_f64((readers * size_bytes) as f64 / BYTES_PER_SECOND)).min(MAX_PAUSE)
 }
 
-impl Follower for NodeFeed {
-    fn follows(&self, segment: &str) -> bool {
+impl ChangeObserver for NodeFeed {
+    fn observes(&self, segment: &str) -> bool {
         FedKind::of_segment(segment).is_some()
     }
 
-    fn apply(&self, changes: &[FollowedChange], at: Revision) {
+    fn apply(&self, changes: &[ObservedChange], at: Revision) {
         let changed = rows_of(changes, at);
         let mut rows = self.rows.lock();
         changed.into_iter().for_each(|row| rows.set(row));
@@ -100,14 +100,14 @@ impl Follower for NodeFeed {
         }
     }
 
-    fn replace(&self, objects: &[FollowedChange], at: Revision) {
+    fn replace(&self, objects: &[ObservedChange], at: Revision) {
         *self.rows.lock() = Rows::filled(rows_of(objects, at), at.0);
         self.rows_changed.notify_one();
     }
 }
 
-fn rows_of(changes: &[FollowedChange], at: Revision) -> Vec<Row> {
-    let row = |FollowedChange { segment, path, object }: &FollowedChange| {
+fn rows_of(changes: &[ObservedChange], at: Revision) -> Vec<Row> {
+    let row = |ObservedChange { segment, path, object }: &ObservedChange| {
         let kind = FedKind::of_segment(segment)?;
         let projection = object.as_ref().map(|object| kind.project(object.value()).to_string());
         let revision = object.as_ref().map_or(at, |object| object.revision).0;

@@ -20,7 +20,7 @@ use trireme_storage::{
 use uuid::Uuid;
 
 use super::{
-    cache::{CachedObject, Caches, Follower, ResourceCache},
+    cache::{CachedObject, Caches, ChangeObserver, ResourceCache},
     encryption::{EncryptedStore, Encryption},
     read_barrier::ReadBarrier,
     store_error::status_of,
@@ -40,7 +40,7 @@ pub struct ObjectsConfig {
     pub feature_gates: FeatureGates,
     pub watch_history: usize,
     /// Indexes that get each change before any watcher does.
-    pub followers: Vec<Arc<dyn Follower>>,
+    pub observers: Vec<Arc<dyn ChangeObserver>>,
     pub clock: Arc<dyn Clock>,
     pub random_seed: [u8; 32],
 }
@@ -68,7 +68,7 @@ impl Objects {
             encrypted,
             encryption: config.encryption,
             builtin: Registry::new(&config.kinds),
-            caches: Caches::new(config.kinds, config.watch_history, config.followers),
+            caches: Caches::new(config.kinds, config.watch_history, config.observers),
             feature_gates: config.feature_gates,
             clock: config.clock,
             random: Mutex::new(StdRng::from_seed(config.random_seed)),
@@ -154,7 +154,7 @@ impl Objects {
     }
 
     /// Reads the newest version of an object, whichever master wrote it.
-    pub async fn read_newest(&self, target: &WriteTarget) -> Result<Option<KeyValue>, Status> {
+    pub async fn read_linearizable(&self, target: &WriteTarget) -> Result<Option<KeyValue>, Status> {
         let revision = self.store.read_barrier().await.map_err(|error| status_of(&error))?;
         let _ = self.caches.wait_for(revision).await;
         self.read_local(target).await

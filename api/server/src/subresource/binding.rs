@@ -19,7 +19,7 @@ use crate::{
         response::{ApiResponse, success},
     },
     objects::{metadata, target::Current},
-    write::{Modification, Plan, Write},
+    write::{Modification, Plan, PlanError, Write},
 };
 
 /// Binds a pod to the node in the body.
@@ -27,7 +27,7 @@ use crate::{
 /// # Errors
 /// 400, 404, 409 when the pod already has a node or is being deleted, 422, and errors of the store.
 pub async fn bind(server: &ApiServer, request: &ApiRequest) -> Result<ApiResponse, Status> {
-    let mut write = Write::of(&server.writer, request)?;
+    let mut write = Write::for_request(&server.writer, request)?;
     let mut binding = decode_body::document(request, "v1", "Binding")?;
     let given = metadata::name(&binding);
     if request.resource.is(BuiltIn::Bindings) {
@@ -47,7 +47,7 @@ struct Binding {
 
 #[async_trait]
 impl Modification for Binding {
-    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status> {
+    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, PlanError> {
         let target = &write.target;
         let resource = &target.resource;
         let current = current.ok_or_else(|| Status::not_found(resource, &target.name))?;
@@ -68,6 +68,7 @@ impl Modification for Binding {
         }
         let findings = Findings::default();
         trireme_kinds::metadata::validate(resource, &findings.root(&pod), Some(&current.value));
-        findings.into_result().map(|_| Plan::put(pod)).map_err(|errors| Status::invalid(resource, &target.name, &errors))
+        findings.into_result().map_err(|errors| Status::invalid(resource, &target.name, &errors))?;
+        Ok(Plan::put(pod))
     }
 }

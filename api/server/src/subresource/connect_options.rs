@@ -37,7 +37,7 @@ pub async fn admit(server: &ApiServer, stream: &mut StreamRequest, warnings: &Wa
         options: Options::None,
         is_dry_run: false,
         warnings: Some(warnings),
-        attempts: None,
+        webhook_results: None,
     };
     let dynamic = server.writer.admission().dynamic();
     if !dynamic.concerns(&request) {
@@ -45,7 +45,7 @@ pub async fn admit(server: &ApiServer, stream: &mut StreamRequest, warnings: &Wa
     }
     let sent = read(request.kind_in(&stream.resource)[2], stream)?;
     let mut options = sent.clone();
-    dynamic.admit(&request, &mut options, &Value::Null).await?;
+    dynamic.admit_outside_plan(&request, &mut options).await?;
     if options != sent && subresource == "proxy" {
         stream.path.rest = options["path"].text().split('/').map(percent_encode).collect::<Vec<_>>().join("/");
     } else if options != sent {

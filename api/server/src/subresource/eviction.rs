@@ -36,7 +36,7 @@ use crate::{
         target::{Current, TransactionExtras},
     },
     verbs::delete::{DeleteObject, DeleteOptions},
-    write::{Change, Modification, Plan, Write, WriteKind},
+    write::{Change, Modification, Plan, PlanError, Write, WriteKind},
 };
 
 /// Evicts a pod: deletes it with the options in the body, if its disruption budget allows that.
@@ -51,7 +51,7 @@ pub async fn evict(server: &ApiServer, request: &ApiRequest) -> Result<ApiRespon
     if !given.is_empty() && given != name {
         return Err(Status::bad_request("name in URL does not match name in Eviction object"));
     }
-    let write = Write::of(&server.writer, request)?;
+    let write = Write::for_request(&server.writer, request)?;
     node_restriction::check_eviction(&write.request()).await?;
     // No comparison would notice a budget that the caches lack.
     server.objects.catch_up().await?;
@@ -70,7 +70,7 @@ struct Eviction(DeleteObject);
 
 #[async_trait]
 impl Modification for Eviction {
-    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status> {
+    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, PlanError> {
         let mut plan = self.0.plan(write, current).await?;
         if let Some(pod) = current.filter(|pod| is_protected(&pod.value)) {
             plan.extras.extend(charge_budget(write, &pod.value).await?);

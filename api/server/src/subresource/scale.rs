@@ -27,7 +27,7 @@ use crate::{
         target::{Current, WriteTarget},
     },
     verbs::{create::check_namespace, patch::Patch, update::check_name},
-    write::{Modification, Plan, Write, phases::plan_update_with_owners},
+    write::{Modification, Plan, PlanError, Write, phases::plan_update_with_managed_fields},
 };
 
 const API_VERSION: &str = "autoscaling/v1";
@@ -42,8 +42,8 @@ static SCALE_TYPE: LazyLock<Type> = LazyLock::new(|| types::of_kind(API_VERSION,
 /// # Errors
 /// 404 when the object does not exist, 500 when it has no replica count.
 pub async fn get(server: &ApiServer, request: &ApiRequest) -> Result<ApiResponse, Status> {
-    let target = Write::of(&server.writer, request)?.target;
-    let current = server.writer.read_newest(&target).await?.ok_or_else(|| target.not_found())?;
+    let target = Write::for_request(&server.writer, request)?.target;
+    let current = server.writer.read_linearizable(&target).await?.ok_or_else(|| target.not_found())?;
     let paths = paths_of(&target.resource)?;
     if !current.value.has(&paths.spec_replicas) {
         return Err(Status::internal_error(format!("the spec replicas field \".{}\" does not exist", paths.spec_replicas)));
@@ -68,7 +68,7 @@ pub async fn patch(server: &ApiServer, request: &mut ApiRequest) -> Result<ApiRe
 }
 
 async fn write(server: &ApiServer, mut scaling: Scaling, request: &mut ApiRequest) -> Result<ApiResponse, Status> {
-    let outcome = Write::of(&server.writer, request)?.run(&mut scaling).await?;
+    let outcome = Write::for_request(&server.writer, request)?.run(&mut scaling).await?;
     request.warnings.extend(outcome.warnings);
     Ok(ApiResponse::Value { code: 200, value: scale_of(paths_of(&request.resource)?, &form::parse(&outcome.json)?) })
 }
@@ -79,7 +79,7 @@ enum Scaling {
 }
 
 impl Scaling {
-    /// The new Scale with its owners, and the warnings.
+    /// The new Scale with its managed fields, and the warnings.
     fn change(&self, write: &Write<'_>, old: &Value) -> Result<(Value, Vec<String>), Status> {
         let manager = FieldManager {
             subresource: "scale",
@@ -102,7 +102,7 @@ impl Scaling {
 
 #[async_trait]
 impl Modification for Scaling {
-    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status> {
+    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, PlanError> {
         let target = &write.target;
         let catalogue = write.objects().caches().catalogue();
         let current = current.ok_or_else(|| target.not_found())?;
@@ -120,7 +120,7 @@ impl Modification for Scaling {
         let (mut scale, warnings) = self.change(write, &old)?;
         let dynamic = write.admission().dynamic();
         let request = write.dynamic_request(Operation::Update);
-        let fence = request.as_ref().and_then(|request| dynamic.fence(request));
+        let stale_rules_compare = request.as_ref().and_then(|request| dynamic.stale_rules_compare(request));
         let request = request.filter(|request| dynamic.concerns(request));
         if let Some(request) = &request {
             Box::pin(dynamic.mutate_fully(request, &mut scale, &old)).await?;
@@ -137,8 +137,8 @@ impl Modification for Scaling {
             Box::pin(dynamic.validate(request, &scale_of(paths, &new), &scale_of(paths, &current.value))).await?;
         }
         replica_paths.copy_owners_from_scale(&scale, &mut new);
-        let mut plan = plan_update_with_owners(write, new, current, Part::Main).await?;
-        plan.extras.compares.extend(fence);
+        let mut plan = plan_update_with_managed_fields(write, new, current, Part::Main).await?;
+        plan.extras.compares.extend(stale_rules_compare);
         plan.warnings.extend(warnings);
         Ok(plan)
     }
@@ -157,7 +157,7 @@ fn check(scale: &mut Value, target: &WriteTarget, paths: &ScalePaths) -> Result<
     findings.into_result().map(drop).map_err(|errors| Status::invalid_kind("autoscaling", KIND, &target.name, &errors))
 }
 
-/// A definition can name a path of any depth, and a write would create it.
+/// A CRD can name a path of any depth, and a write would create it.
 fn paths_of(resource: &Resource) -> Result<&ScalePaths, Status> {
     let fits = |paths: &&ScalePaths| paths.spec_replicas.split('.').count() < DEPTH_LIMIT;
     resource.scale.as_ref().filter(fits).ok_or_else(Status::unknown_path)

@@ -45,7 +45,7 @@ pub async fn create(server: &ApiServer, request: &mut ApiRequest) -> Result<ApiR
     let mut body = read(server, request)?;
     server.objects.catch_up().await?;
     node_restriction::check_token_request(&server.objects, &server.access, request, &body["spec"]).await?;
-    Write::of(&server.writer, request)?.admit_document(&mut body).await?;
+    Write::for_request(&server.writer, request)?.admit_document(&mut body).await?;
     body.set_if_zero("spec.audiences", server.access.config().api_audiences.clone());
     let account = find(server, BuiltIn::ServiceAccounts, request.namespace.as_deref(), request.object_name()?)?;
     validate(&body, &account)?;
@@ -70,7 +70,7 @@ pub async fn create(server: &ApiServer, request: &mut ApiRequest) -> Result<ApiR
 
 /// The TokenRequest in the body, with its default lifetime.
 fn read(server: &ApiServer, request: &ApiRequest) -> Result<Value, Status> {
-    let write = Write::of(&server.writer, request)?;
+    let write = Write::for_request(&server.writer, request)?;
     let mut body = decode_body::document(request, API_VERSION, KIND)?;
     check_namespace(&mut body, request.namespace.as_deref())?;
     body.set_default(LIFETIME, DEFAULT_SECONDS);

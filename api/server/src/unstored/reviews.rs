@@ -19,7 +19,7 @@ pub async fn read(server: &ApiServer, request: &mut ApiRequest) -> Result<Value,
     if let Some(namespace) = request.namespace.as_deref() {
         review.set("metadata.namespace", namespace);
     }
-    let write = Write::of(&server.writer, request)?;
+    let write = Write::for_request(&server.writer, request)?;
     write.field_manager(Part::Main).update(None, &mut review);
     write.admit_document(&mut review).await?;
     let findings = Findings::default();

@@ -24,8 +24,8 @@ use crate::{
     },
     objects::{metadata, target::Current},
     write::{
-        Modification, Plan, Write, WriteKind,
-        phases::{plan_create_with_owners, plan_update_with_owners},
+        Modification, Plan, PlanError, Write, WriteKind,
+        phases::{plan_create_with_managed_fields, plan_update_with_managed_fields},
     },
 };
 
@@ -58,7 +58,7 @@ impl Apply {
         Ok(Self { configuration, on_conflict, validation, part })
     }
 
-    /// Returns the decoded object with its owners, and the warnings.
+    /// Returns the decoded object with its managed fields, and the warnings.
     ///
     /// # Errors
     /// 400, 409 or 413. As in Kubernetes, a configuration that does not fit the schema gets 500 without a reason.
@@ -92,10 +92,10 @@ impl Apply {
 
 #[async_trait]
 impl Modification for Apply {
-    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status> {
+    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, PlanError> {
         let target = &write.target;
         if current.is_none() && self.part != Part::Main {
-            return Err(target.not_found());
+            return Err(target.not_found().into());
         }
         let decode = |object: &mut Value| target.resource.behaviour.decode(object);
         let merge = |manager: &FieldManager| self.merge(manager, current.map(|current| &current.value), decode);
@@ -103,14 +103,14 @@ impl Modification for Apply {
         check_namespace(&mut object, target.namespace.as_deref())?;
         check_name(&object, &target.name)?;
         let mut plan = match (current, metadata::text(&object, "uid")) {
-            (Some(current), _) => plan_update_with_owners(write, object, current, self.part).await?,
+            (Some(current), _) => plan_update_with_managed_fields(write, object, current, self.part).await?,
             (None, "") => {
                 authorize_creation(write).await?;
-                plan_create_with_owners(write, object).await?
+                plan_create_with_managed_fields(write, object).await?
             }
             (None, uid) => {
                 let why = format!("uid mismatch: the provided object specified uid {uid}, and no existing object was found");
-                return Err(Status::conflict(&target.resource, &target.name, &why));
+                return Err(Status::conflict(&target.resource, &target.name, &why).into());
             }
         };
         plan.warnings.extend(warnings);

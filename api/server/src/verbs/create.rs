@@ -8,11 +8,12 @@ use crate::{
     ApiServer,
     http::{decode_body, request::ApiRequest, response::ApiResponse},
     objects::{metadata, target::Current},
-    write::{Modification, Plan, Write, phases::plan_create},
+    write::{Modification, Plan, PlanError, Write, phases::plan_create},
 };
 
 /// How many generated names are tried when objects with such names exist.
 const NAME_ATTEMPTS: usize = 8;
+
 /// Creates the object in the body.
 ///
 /// # Errors
@@ -22,7 +23,7 @@ pub async fn create(server: &ApiServer, request: &mut ApiRequest) -> Result<ApiR
     check_namespace(&mut object, request.namespace.as_deref())?;
     let given = metadata::name(&object);
     let base = metadata::text(&object, "generateName");
-    let mut write = Write::of(&server.writer, request)?;
+    let mut write = Write::for_request(&server.writer, request)?;
     let mut attempts_left = NAME_ATTEMPTS;
     loop {
         write.target.name =
@@ -56,12 +57,15 @@ struct Creation<'a> {
 
 #[async_trait]
 impl Modification for Creation<'_> {
-    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status> {
+    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, PlanError> {
         let plan = plan_create(write, self.object.clone()).await?;
         // As in Kubernetes, it is the store that objects to this, after admission.
         if metadata::text(self.object, "resourceVersion").parse::<u64>().is_ok_and(|version| version != 0) {
-            return Err(Status::bad_request("resourceVersion should not be set on objects to be created"));
+            return Err(Status::bad_request("resourceVersion should not be set on objects to be created").into());
         }
-        if current.is_some() { Err(Status::already_exists(&write.target.resource, &write.target.name)) } else { Ok(plan) }
+        if current.is_some() {
+            return Err(Status::already_exists(&write.target.resource, &write.target.name).into());
+        }
+        Ok(plan)
     }
 }

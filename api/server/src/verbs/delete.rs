@@ -24,7 +24,7 @@ use crate::{
         metadata,
         target::{Current, TransactionExtras, WriteTarget},
     },
-    write::{Change, Effect, Modification, Plan, Write, WriteKind, WriteOutcome, loop_permissions::authorize_loop},
+    write::{Change, Effect, Modification, Plan, PlanError, Write, WriteKind, WriteOutcome, loop_permissions::authorize_loop},
 };
 
 const KIND: &str = "DeleteOptions";
@@ -165,7 +165,7 @@ fn propagation(orphan_dependents: Option<bool>, policy: Option<&str>) -> Result<
 /// 400, 404, 409 (a precondition failed), and errors of the store.
 pub async fn delete(server: &ApiServer, request: &ApiRequest) -> Result<ApiResponse, Status> {
     let options = DeleteOptions::parse(request)?;
-    let WriteOutcome { effect, json, .. } = delete_object(Write::of(&server.writer, request)?, options).await?;
+    let WriteOutcome { effect, json, .. } = delete_object(Write::for_request(&server.writer, request)?, options).await?;
     if effect == Effect::Removed && !request.resource.policy.delete_returns_object {
         let object: Value = serde_json::from_slice(&json).unwrap_or_default();
         let mut details = json!({ "name": request.name, "kind": request.resource.plural, "uid": metadata::text(&object, "uid") });
@@ -192,7 +192,7 @@ pub struct DeleteObject {
 
 #[async_trait]
 impl Modification for DeleteObject {
-    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status> {
+    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, PlanError> {
         let target = &write.target;
         let resource = &target.resource;
         let current = current.ok_or_else(|| Status::not_found(resource, &target.name))?;
@@ -201,7 +201,7 @@ impl Modification for DeleteObject {
         let mut extras = TransactionExtras::default();
         if let Some(request) = write.dynamic_request_for(Operation::Delete, Part::Main) {
             let dynamic = write.admission().dynamic();
-            extras.compares.extend(dynamic.fence(&request));
+            extras.compares.extend(dynamic.stale_rules_compare(&request));
             if dynamic.concerns(&request) {
                 let is_of_collection = write.api_request.is_some_and(|request| request.name.is_none());
                 let name = if is_of_collection { "" } else { request.name };
@@ -248,7 +248,7 @@ fn plan_deletion(resource: &Resource, object: &Value, options: &DeleteOptions, n
     metadata::set_finalizers(&mut object, finalizers);
     let running_seconds = metadata::deletion_grace_seconds(&object).unwrap_or(0);
     if metadata::is_being_deleted(&object) && running_seconds > 0 && options.grace_period_seconds.is_none() {
-        // A second delete without a grace period does not change that of the first one.
+        // A second delete without a grace period does not change the grace period of the first one.
         return Change::Put(object);
     }
     if !metadata::is_being_deleted(&object) {

@@ -41,7 +41,7 @@ pub async fn delete_collection(server: &ApiServer, request: &ApiRequest) -> Resu
             name: object.name().to_owned(),
         })
         .collect();
-    let write = Write::of(&server.writer, request)?;
+    let write = Write::for_request(&server.writer, request)?;
     for chunk in targets.chunks(CONCURRENT_DELETIONS) {
         let deletions: Vec<_> = chunk
             .iter()

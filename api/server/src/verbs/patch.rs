@@ -25,7 +25,7 @@ use crate::{
         response::ApiResponse,
     },
     objects::target::Current,
-    write::{Modification, Plan, Write, phases::plan_update},
+    write::{Modification, Plan, PlanError, Write, phases::plan_update},
 };
 
 const JSON: &str = "application/json-patch+json";
@@ -43,7 +43,7 @@ pub async fn patch(server: &ApiServer, request: &mut ApiRequest, part: Part) -> 
         Patch::Apply(apply) => apply,
         Patch::Edit(edit) => edit,
     };
-    let outcome = Write::of(&server.writer, request)?.run(modification).await?;
+    let outcome = Write::for_request(&server.writer, request)?.run(modification).await?;
     Ok(outcome.into_response(request))
 }
 
@@ -125,7 +125,7 @@ impl Edit {
 
 #[async_trait]
 impl Modification for Edit {
-    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status> {
+    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, PlanError> {
         let target = &write.target;
         let resource = &write.target.resource;
         let current = current.ok_or_else(|| target.not_found())?;

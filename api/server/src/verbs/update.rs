@@ -12,7 +12,7 @@ use crate::{
     http::{decode_body, request::ApiRequest, response::ApiResponse},
     objects::{metadata, target::Current},
     write::{
-        Modification, Plan, Write,
+        Modification, Plan, PlanError, Write,
         phases::{plan_create, plan_update},
     },
 };
@@ -25,7 +25,8 @@ pub async fn update(server: &ApiServer, request: &mut ApiRequest, part: Part) ->
     let mut object = decode_body::object(request)?;
     check_namespace(&mut object, request.namespace.as_deref())?;
     check_name(&object, request.object_name()?)?;
-    let outcome = Write::of(&server.writer, request)?.run(&mut Replacement { request, object: Some(object), part }).await?;
+    let outcome =
+        Write::for_request(&server.writer, request)?.run(&mut Replacement { request, object: Some(object), part }).await?;
     Ok(outcome.into_response(request))
 }
 
@@ -74,13 +75,13 @@ impl Replacement<'_> {
 
 #[async_trait]
 impl Modification for Replacement<'_> {
-    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status> {
+    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, PlanError> {
         let resource = &write.target.resource;
         let name = &write.target.name;
         let object = self.take_object()?;
         let Some(current) = current else {
             if self.part != Part::Main || !resource.policy.put_creates || !metadata::text(&object, "uid").is_empty() {
-                return Err(write.target.not_found());
+                return Err(write.target.not_found().into());
             }
             authorize_creation(write).await?;
             return plan_create(write, object).await;
@@ -88,7 +89,7 @@ impl Modification for Replacement<'_> {
         write.target.check_uid(&object, current)?;
         if resource.policy.put_needs_version && matches!(metadata::text(&object, "resourceVersion"), "" | "0") {
             let error = FieldError::invalid("metadata.resourceVersion", 0, "must be specified for an update");
-            return Err(Status::invalid_kind(&resource.group, &resource.plural, name, &[error]));
+            return Err(Status::invalid_kind(&resource.group, &resource.plural, name, &[error]).into());
         }
         plan_update(write, object, current, self.part).await
     }

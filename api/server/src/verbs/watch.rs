@@ -19,7 +19,7 @@ use crate::{
     http::{body, request::ApiRequest, response::ApiResponse, table::IncludeObject, watch_frames::WatchFrames},
     limits::{stream_limit::StreamPermit, unsent::Unsent},
     objects::{
-        cache::{CachedObject, ChangeKind, Delivery, Filter, ResourceCache, SubscribeError, Subscription, TryNext, WatchEvent},
+        cache::{CachedObject, Delivery, EventType, Filter, ResourceCache, SubscribeError, Subscription, TryNext, WatchEvent},
         store_error::too_large_resource_version,
     },
 };
@@ -43,6 +43,11 @@ const BATCH_BYTES: usize = 32 * 1024;
 /// resourceVersion are no longer available, the only event is the error 410. Clients list again when they get this error in the
 /// stream, as from `k8s.io/apiserver/pkg/storage/cacher`.
 ///
+/// Nothing ends a running watch when its master is cut off from the majority. The master applies no more changes, so the stream stays
+/// open without events, and its bookmarks repeat the last revision. The watch continues without a gap when the master has rejoined.
+/// Until then, only its timeout or the client can end it. A new watch without a resourceVersion fails on such a master, because it
+/// needs a read barrier, but a new watch from a revision that the master has is accepted.
+///
 /// # Errors
 /// 400 or 422 for invalid parameters, 429 when too many watches are open, 504 for a resourceVersion that this server does not
 /// reach in time.
@@ -55,8 +60,9 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<ApiR
     // The leader's own loops must work however many watches others have.
     let is_own_loop = request.context.origin == Origin::ControlLoop;
     let permit = if is_own_loop { None } else { Some(server.limits.open_watch(&request.context.user.name)?) };
-    let send_state = options.initial_events == Some(InitialEvents::Sent);
-    let start = choose_start(server, &options, send_state).await?;
+    // A streaming list (`sendInitialEvents=true`). Without that parameter, a watch from a snapshot also sends the initial objects.
+    let is_watch_list = options.initial_events == Some(InitialEvents::Sent);
+    let start = choose_start(server, &options, is_watch_list).await?;
     let cache = server.objects.refreshed_cache(&request.resource).await?;
     if !request.resource.has_crd_of(cache.resource()) {
         // The CRD has changed since the request began. The client watches again, as after any such change.
@@ -65,18 +71,18 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<ApiR
     let mut initial = None;
     let cache_filter = filter.before_conversion(&request.resource);
     let (subscription, from) = match start {
-        WatchStart::State => {
+        WatchStart::Snapshot => {
             let (snapshot, subscription) = cache.snapshot_and_subscribe(cache_filter, server.objects.caches().applied());
             if options.initial_events != Some(InitialEvents::Skipped) {
                 server.metrics.count_list(&filter);
                 let (objects, _) = server.conversions.select(&request.resource, &snapshot, &filter, None, usize::MAX).await?;
-                if send_state || !objects.is_empty() {
+                if is_watch_list || !objects.is_empty() {
                     initial = Some(Unsent::new(objects.into()));
                 }
             }
             (subscription, snapshot.revision)
         }
-        WatchStart::After(revision) => match resume(server, &cache, &cache_filter, last_known(revision)).await {
+        WatchStart::After(revision) => match resume(server, &cache, &cache_filter, with_planted_late_start(revision)).await {
             Ok(subscription) => (subscription, revision),
             Err(SubscribeError::TooOld { requested, oldest }) => {
                 frames.add_error(&Status::expired(format!("too old resource version: {requested} ({oldest})")));
@@ -85,13 +91,14 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<ApiR
         },
     };
     let duration = watch_duration(server, options.timeout_seconds);
-    // A new leader must know that its loops have all changes before they act.
+    // The informers of control loops get a bookmark at once. After a change of leader they count as synced only when they have seen
+    // the new leader's revision, and a resource without changes sends no other event.
     let first_bookmark = if is_own_loop { Duration::ZERO } else { server.settings.bookmark_period };
     let running = RunningWatch {
         server: server.clone(),
         frames,
         initial,
-        needs_initial_bookmark: send_state && options.bookmarks == Bookmarks::Allowed,
+        needs_initial_bookmark: is_watch_list && options.bookmarks == Bookmarks::Allowed,
         subscription,
         unconverted: UnconvertedEvents::new(&request.resource, filter),
         sent_up_to: from,
@@ -116,8 +123,8 @@ fn watch_duration(server: &ApiServer, timeout_seconds: Option<u64>) -> Duration 
     }
 }
 
-/// The last revision that the client has seen.
-fn last_known(revision: Revision) -> Revision {
+/// Returns `revision` unchanged, except with a planted bug that skips an event, which the tests must detect.
+fn with_planted_late_start(revision: Revision) -> Revision {
     if planted_bug!("watch/late-start") { revision.next() } else { revision }
 }
 
@@ -140,18 +147,18 @@ async fn resume(
 
 /// The start of a watch.
 enum WatchStart {
-    /// The current objects.
-    State,
+    /// A snapshot of the current objects, and the changes after it.
+    Snapshot,
     /// The first event after a revision.
     After(Revision),
 }
 
-async fn choose_start(server: &ApiServer, options: &ListOptions, send_state: bool) -> Result<WatchStart, Status> {
+async fn choose_start(server: &ApiServer, options: &ListOptions, is_watch_list: bool) -> Result<WatchStart, Status> {
     match options.revision {
         // "Get State and Start at Most Recent" in Kubernetes' documentation.
         None => {
             server.objects.catch_up().await?;
-            Ok(WatchStart::State)
+            Ok(WatchStart::Snapshot)
         }
         Some(Revision(0)) => {
             // The watch needs the current objects, so the caches must be filled.
@@ -161,12 +168,12 @@ async fn choose_start(server: &ApiServer, options: &ListOptions, send_state: boo
                 .wait_for(Revision(0))
                 .await
                 .map_err(|_| Status::unavailable("the watch cache is not filled yet"))?;
-            Ok(WatchStart::State)
+            Ok(WatchStart::Snapshot)
         }
         Some(revision) => {
             let reached = server.objects.caches().wait_for(revision).await;
             reached.map_err(|behind| too_large_resource_version(behind.requested, behind.current))?;
-            Ok(if send_state { WatchStart::State } else { WatchStart::After(revision) })
+            Ok(if is_watch_list { WatchStart::Snapshot } else { WatchStart::After(revision) })
         }
     }
 }
@@ -204,21 +211,24 @@ impl RunningWatch {
             }
             if self.initial.is_some() {
                 self.server.limits.work_pool().throttle_bulk_step().await;
-                self.add_initial();
+                self.encode_initial();
                 continue;
             }
             if self.unconverted_bytes() > 0 {
-                Box::pin(self.add_converted()).await;
+                Box::pin(self.encode_converted()).await;
                 continue;
             }
             tokio::select! {
                 biased;
                 () = &mut self.end => self.is_finished = true,
                 delivery = self.subscription.next() => {
-                    self.add(delivery);
-                    self.add_waiting();
+                    match delivery {
+                        Some(delivery) => self.encode_delivery(delivery),
+                        None => self.finish_disconnected(),
+                    }
+                    self.drain_ready_events();
                 }
-                () = &mut self.next_bookmark, if self.bookmarks == Bookmarks::Allowed => self.add_bookmark(),
+                () = &mut self.next_bookmark, if self.bookmarks == Bookmarks::Allowed => self.encode_bookmark(),
             }
         }
     }
@@ -231,21 +241,20 @@ impl RunningWatch {
         self.unconverted.as_ref().map_or(0, UnconvertedEvents::size_bytes)
     }
 
-    async fn add_converted(&mut self) {
+    async fn encode_converted(&mut self) {
         let Some(unconverted) = &mut self.unconverted else { return };
         tokio::select! {
             biased;
             () = &mut self.end => self.is_finished = true,
             events = unconverted.convert(self.server.conversions.clone()) => {
-                let add = |event: &WatchEvent| self.frames.add_object(event.kind.name(), event.object());
-                if let Err(status) = events.and_then(|events| events.iter().try_for_each(add)) {
+                if let Err(status) = events.and_then(|events| encode_events(&mut self.frames, &events)) {
                     self.fail(&status);
                 }
             }
         }
     }
 
-    fn add_initial(&mut self) {
+    fn encode_initial(&mut self) {
         let Some(initial) = self.initial.take() else { return };
         let Some(mut objects) = initial.take() else {
             // The client has only some of the objects, so it must not resume from the last of them.
@@ -254,7 +263,7 @@ impl RunningWatch {
         while self.has_room()
             && let Some(object) = objects.pop_front()
         {
-            self.add_object(ChangeKind::Added, &object);
+            self.encode_object(EventType::Added, &object);
         }
         if self.is_finished {
             return;
@@ -268,32 +277,38 @@ impl RunningWatch {
         }
     }
 
-    /// The stream of a disconnected watcher ends without an error, and the client resumes from its last event.
-    fn add(&mut self, delivery: Option<Delivery>) {
+    fn encode_delivery(&mut self, delivery: Delivery) {
         match delivery {
-            Some(Delivery::Event(event)) => {
-                self.sent_up_to = self.sent_up_to.max(event.change.revision);
-                match &mut self.unconverted {
-                    Some(unconverted) => unconverted.push(&event.change),
-                    None => self.add_object(event.kind, event.object()),
-                }
-            }
-            Some(Delivery::Transaction(events)) => {
+            Delivery::Event(event) => self.encode_event(&event),
+            Delivery::SameRevision(events) => {
                 for event in events {
-                    self.add(Some(Delivery::Event(event)));
+                    self.encode_event(&event);
                 }
             }
-            Some(Delivery::Expired) => self.fail(&Status::expired("The resourceVersion for the provided watch is too old.")),
-            None => self.is_finished = true,
+            Delivery::Expired => self.fail(&Status::expired("The resourceVersion for the provided watch is too old.")),
         }
     }
 
-    /// Adds waiting events while there is room. Returns whether the watcher is connected and has no more.
-    fn add_waiting(&mut self) -> bool {
+    /// An event that needs a conversion webhook is queued for [`Self::encode_converted`] instead.
+    fn encode_event(&mut self, event: &WatchEvent) {
+        self.sent_up_to = self.sent_up_to.max(event.change.revision);
+        match &mut self.unconverted {
+            Some(unconverted) => unconverted.push(&event.change),
+            None => self.encode_object(event.kind, event.object()),
+        }
+    }
+
+    /// The stream of a disconnected watcher ends without an error, and the client resumes from its last event.
+    fn finish_disconnected(&mut self) {
+        self.is_finished = true;
+    }
+
+    /// Encodes the events that are ready, while the batch has room. Returns whether the watcher is still connected and has no more.
+    fn drain_ready_events(&mut self) -> bool {
         while self.has_room() {
             match self.subscription.try_next() {
-                TryNext::Delivery(delivery) => self.add(Some(delivery)),
-                TryNext::Disconnected => self.add(None),
+                TryNext::Delivery(delivery) => self.encode_delivery(delivery),
+                TryNext::Disconnected => self.finish_disconnected(),
                 TryNext::Empty => return true,
             }
         }
@@ -302,17 +317,19 @@ impl RunningWatch {
 
     /// A bookmark at the newest revision, after all waiting events. A disconnected watcher has missed changes. It gets its
     /// remaining events but no bookmark, because it would then resume after the changes that it has missed.
-    fn add_bookmark(&mut self) {
-        // The channel has every change up to this revision, unless the watcher was disconnected.
+    fn encode_bookmark(&mut self) {
+        // Every change up to this revision is already marked as unread for this watcher, unless the watcher was disconnected. The
+        // revision must be read before the events are drained.
         let applied = self.server.objects.caches().applied();
-        if self.add_waiting() && self.unconverted_bytes() == 0 {
+        let is_drained = self.drain_ready_events();
+        if is_drained && self.unconverted_bytes() == 0 {
             self.sent_up_to = self.sent_up_to.max(applied);
             self.frames.add_bookmark(json!({ "resourceVersion": self.sent_up_to.to_string() }));
             self.next_bookmark.as_mut().reset(Instant::now() + self.server.settings.bookmark_period);
         }
     }
 
-    fn add_object(&mut self, kind: ChangeKind, object: &CachedObject) {
+    fn encode_object(&mut self, kind: EventType, object: &CachedObject) {
         if let Err(status) = self.frames.add_object(kind.name(), object) {
             self.fail(&status);
         }
@@ -322,4 +339,11 @@ impl RunningWatch {
         self.frames.add_error(status);
         self.is_finished = true;
     }
+}
+
+fn encode_events(frames: &mut WatchFrames, events: &[WatchEvent]) -> Result<(), Status> {
+    for event in events {
+        frames.add_object(event.kind.name(), event.object())?;
+    }
+    Ok(())
 }

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use trireme_kinds::{registry::Part, status::Status};
 
-use super::ownership::subresource_name;
+use super::managed_fields::subresource_name;
 use crate::{
     admission::dynamic::{Operation, Options, Request},
     caller::context::Origin,
@@ -16,7 +16,10 @@ impl Write<'_> {
     /// a cluster must start and keep its own objects, whatever webhooks it has.
     pub fn dynamic_request(&self, operation: Operation) -> Option<Request<'_>> {
         let request = self.api_request;
-        (request.is_some() || self.context.origin == Origin::InternalLoop).then(|| Request {
+        if request.is_none() && self.context.origin != Origin::InternalLoop {
+            return None;
+        }
+        Some(Request {
             context: self.context,
             resource: request.map_or(&self.target.resource, |request| &request.resource),
             subresource: request.map_or("", |request| &request.subresource),
@@ -26,11 +29,12 @@ impl Write<'_> {
             options: request.map_or(Options::None, |request| Options::Query(&request.query)),
             is_dry_run: self.persistence == Persistence::DryRun,
             warnings: request.map(|request| &request.admission_warnings),
-            attempts: self.attempts,
+            webhook_results: self.webhook_results,
         })
     }
 
-    /// The same for the stored object. `None` also if the request has a document of its own, such as a Scale or an Eviction.
+    /// Like [`Self::dynamic_request`], for the stored object. It is also `None` if the request has a document of its own, such as a
+    /// Scale or an Eviction.
     pub fn dynamic_request_for(&self, operation: Operation, part: Part) -> Option<Request<'_>> {
         let request = self.dynamic_request(operation).filter(|request| !request.has_document())?;
         Some(Request { subresource: subresource_name(part), ..request })
@@ -39,6 +43,6 @@ impl Write<'_> {
     /// Passes a document that is not stored through webhooks and policies: a binding, an eviction, a token request or a review.
     pub async fn admit_document(&self, document: &mut Value) -> Result<(), Status> {
         let Some(request) = self.dynamic_request(Operation::Create) else { return Ok(()) };
-        self.admission().dynamic().admit(&request, document, &Value::Null).await
+        self.admission().dynamic().admit_outside_plan(&request, document).await
     }
 }

@@ -9,6 +9,13 @@ use crate::objects::target::{TransactionExtras, WriteTarget};
 /// After this many conflicts, a write queues with the other writers of its object on this server.
 const CONFLICTS_BEFORE_QUEUE: usize = 2;
 
+/// Whether a write had to queue with other writers. If so, what it read before is probably out of date.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Waited {
+    Yes,
+    No,
+}
+
 #[derive(Default)]
 pub struct WriteLocks<'a> {
     takes_none: bool,
@@ -34,27 +41,27 @@ impl<'a> WriteLocks<'a> {
         }
     }
 
-    /// Locks the namespace's quotas if the write changes one. True if others came first: the plan is then out of date.
-    pub async fn waited_for_quota(&mut self, writer: &'a Writer, target: &WriteTarget, extras: &TransactionExtras) -> bool {
+    /// Locks the quotas of the namespace if the write changes one of them.
+    pub async fn lock_quota(&mut self, writer: &'a Writer, target: &WriteTarget, extras: &TransactionExtras) -> Waited {
         if self.takes_none || self.quota.is_some() {
-            return false;
+            return Waited::No;
         }
         self.quota = QuotaLock::acquire(writer, target, extras).await;
-        self.quota.as_ref().is_some_and(|lock| lock.has_waited)
+        if self.quota.as_ref().is_some_and(|lock| lock.has_waited) { Waited::Yes } else { Waited::No }
     }
 
-    /// Counts a conflict. True if the write has then waited for the other writers of its object.
-    pub async fn waited_after_conflict(&mut self, writer: &'a Writer, key: &str) -> bool {
+    /// Counts a conflict. After repeated conflicts, it queues with the other writers of the object and locks it.
+    pub async fn lock_if_contended(&mut self, writer: &'a Writer, key: &str) -> Waited {
         self.conflicts += 1;
         // The two locks are never taken in the opposite order, which could deadlock.
         if self.takes_none || self.conflicts < CONFLICTS_BEFORE_QUEUE || self.is_holding() {
-            return false;
+            return Waited::No;
         }
         self.object = Some(writer.write_queues.wait(key).await);
-        true
+        Waited::Yes
     }
 
-    /// After the write has succeeded.
+    /// Releases the locks after a successful write. The quota lock is held until the caches have that write.
     pub async fn release(self) {
         if let Some(lock) = self.quota {
             lock.release().await;

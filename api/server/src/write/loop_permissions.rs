@@ -2,7 +2,7 @@
 
 use trireme_kinds::{registry::Part, status::Status};
 
-use super::ownership::subresource_name;
+use super::managed_fields::subresource_name;
 use crate::{
     access::{authorization::Attributes, check::report_denial},
     caller::context::Origin,

@@ -3,9 +3,9 @@
 mod dynamic_admission;
 mod locks;
 pub mod loop_permissions;
+pub mod managed_fields;
 mod node_scope;
 pub mod own_writes;
-pub mod ownership;
 pub mod phases;
 mod plan;
 mod queues;
@@ -23,17 +23,15 @@ use trireme_storage::{
     planted_bug,
 };
 
-use self::locks::WriteLocks;
+use self::locks::{Waited, WriteLocks};
 pub use self::{
     plan::{Change, Plan, WriteKind},
     writer::Writer,
 };
+pub use crate::admission::PlanError;
 use crate::{
     access::Access,
-    admission::{
-        Admission, WriteRequest,
-        dynamic::{Attempts, Interruption},
-    },
+    admission::{Admission, WriteRequest, dynamic::WebhookResults},
     caller::context::RequestContext,
     conversion::Converter,
     http::{
@@ -64,8 +62,8 @@ pub trait Modification: Send {
     /// Plans the write. `current` is `None` when the object does not exist.
     ///
     /// # Errors
-    /// The error for the client. If `current` may have been out of date, the server plans again with the newest object first.
-    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status>;
+    /// Usually the refusal for the client. If `current` may have been stale, the server first plans again from a linearizable read.
+    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, PlanError>;
 
     fn kind(&self) -> WriteKind {
         WriteKind::Write
@@ -85,8 +83,8 @@ pub struct Write<'a> {
     pub persistence: Persistence,
     /// `None` for a write of the server itself, or of one of its loops.
     pub api_request: Option<&'a ApiRequest>,
-    /// Set in [`Modification::plan`].
-    pub attempts: Option<&'a Attempts>,
+    /// Set in the write that [`Modification::plan`] gets.
+    pub webhook_results: Option<&'a WebhookResults>,
 }
 
 pub struct WriteOutcome {
@@ -115,7 +113,7 @@ impl<'a> Write<'a> {
     ///
     /// # Errors
     /// 422 for invalid options.
-    pub fn of(writer: &'a Writer, request: &'a ApiRequest) -> Result<Self, Status> {
+    pub fn for_request(writer: &'a Writer, request: &'a ApiRequest) -> Result<Self, Status> {
         let name_in_path = request.name.as_deref().unwrap_or_default();
         let target = WriteTarget {
             resource: request.resource.clone(),
@@ -137,7 +135,7 @@ impl<'a> Write<'a> {
             name_in_path: "",
             persistence: Persistence::Stored,
             api_request: None,
-            attempts: None,
+            webhook_results: None,
         }
     }
 
@@ -180,70 +178,72 @@ impl<'a> Write<'a> {
     /// stale, which the transaction finds out. A refusal, a dry run and a write that changes nothing send no transaction, so they
     /// are planned from a linearizable read before they are reported.
     ///
+    /// Webhooks are slow, so a plan may call them only if it holds no lock and cannot be based on a stale object. Any other plan that
+    /// reaches a webhook ends with [`PlanError::NeedsWebhook`], and is repeated from a linearizable read without locks.
+    ///
     /// [`Modification::plan`] may be called several times, so it must not have effects of its own.
     ///
     /// # Errors
     /// The plan's refusal, or the store's error. After an error of the store, the write may still have taken effect.
     pub async fn run(&self, modification: &mut dyn Modification) -> Result<WriteOutcome, Status> {
-        let attempts = Attempts::default();
-        let mut write = Write { attempts: Some(&attempts), ..self.clone() };
+        let results = WebhookResults::default();
+        let mut write = Write { webhook_results: Some(&results), ..self.clone() };
         loop {
-            let outcome = write.run_under_name(modification, &attempts).await;
-            match attempts.take_interruption() {
-                Some(Interruption::Renamed(name)) => write.target.name = name,
-                _ => return outcome,
+            match write.run_under_name(modification, &results).await? {
+                RunEnd::Done(outcome) => return Ok(outcome),
+                RunEnd::Renamed(name) => write.target.name = name,
             }
         }
     }
 
-    async fn run_under_name(&self, modification: &mut dyn Modification, attempts: &Attempts) -> Result<WriteOutcome, Status> {
+    /// The loop of [`Self::run`] for one name of the object.
+    async fn run_under_name(&self, modification: &mut dyn Modification, results: &WebhookResults) -> Result<RunEnd, Status> {
         let Self { writer, target, .. } = self;
         let objects = self.objects();
         let key = target.key();
         let is_dry_run = self.persistence == Persistence::DryRun;
-        // A webhook can be slow. Such a write plans as rarely as possible, and holds no lock that others could wait for.
+        // With a conversion webhook every plan is slow, so the write plans as rarely as possible, and takes no locks.
         let has_converter = self.converter().is_some();
         let mut locks = if has_converter { WriteLocks::never() } else { WriteLocks::default() };
-        let mut basis = if is_dry_run || has_converter { self.read_newest().await? } else { self.read_local().await? };
+        let mut basis = if is_dry_run || has_converter { self.read_linearizable().await? } else { self.read_local().await? };
         loop {
             let seen = basis.current.as_ref().map_or(Revision::default(), |current| current.revision);
-            // The review of a POST has no stored object that could be out of date.
+            // A create has no oldObject that could be stale, so it may call webhooks without a linearizable read.
             let is_post = self.name_in_path.is_empty() && basis.current.is_none() && self.api_request.is_some();
-            attempts.begin(seen, (basis.is_newest || is_post) && !locks.is_holding());
+            let may_call_webhooks = (basis.is_linearizable || is_post) && !locks.is_holding();
+            results.begin_plan(seen, may_call_webhooks);
             let planned = self.plan(basis.current.as_ref(), modification).await;
-            // Admission fails the plan when it needs another one, and notes why in `attempts`.
-            let interruption = if planned.is_err() { attempts.take_interruption() } else { None };
-            match interruption {
-                Some(Interruption::WantsCall) => {
-                    locks.release_for_webhook();
-                    basis = self.read_newest().await?;
+            let mut planned = match planned {
+                Ok(EncodedPlan { is_unchanged: true, .. }) | Err(PlanError::Refused(_)) if !basis.is_linearizable => {
+                    // No transaction would reveal that this result comes from a stale object.
+                    basis = self.read_linearizable().await?;
                     continue;
                 }
-                Some(renamed) => return Err(attempts.interrupt(renamed)),
-                None => {}
-            }
-            let is_a_change = matches!(planned, Ok(EncodedPlan { is_unchanged: false, .. }));
-            if !basis.is_newest && !is_a_change {
-                // No transaction would reveal that this result comes from a stale object.
-                basis = self.read_newest().await?;
-                continue;
-            }
-            let mut planned = planned?;
+                Ok(planned) => planned,
+                Err(PlanError::Refused(status)) => return Err(status),
+                Err(PlanError::NeedsWebhook) => {
+                    locks.release_for_webhook();
+                    basis = self.read_linearizable().await?;
+                    continue;
+                }
+                Err(PlanError::Renamed(name)) => return Ok(RunEnd::Renamed(name)),
+            };
             // Users finish the rotation of an encryption key by writing each object back unchanged.
             if planned.is_unchanged && objects.encrypted().has_old_key(&key).await.map_err(|error| status_of(&error))? {
                 planned.is_unchanged = false;
             }
             if planned.is_unchanged || is_dry_run {
-                return planned.into_outcome(&target.resource, seen);
+                return planned.into_outcome(&target.resource, seen).map(RunEnd::Done);
             }
-            if locks.waited_for_quota(writer, target, &planned.extras).await {
+            if locks.lock_quota(writer, target, &planned.extras).await == Waited::Yes {
                 basis.current = writer.read_local(target).await?;
                 continue;
             }
             // Freeing the old object is cheaper now, while it is still in the CPU cache.
             drop(basis);
             let mut transaction = planned.transaction(&key, seen, self.context);
-            transaction.success = revisions::separate(objects.caches(), transaction.success);
+            transaction.success = revisions::one_revision_per_object(objects.caches(), transaction.success);
+            // On a master, this is an `EncryptedStore` around the `Consensus` of the crate `trireme-consensus`.
             let store = objects.store();
             let writing = if planned.is_exempt_from_limit {
                 store.transact_exempt_from_limit(transaction)
@@ -253,43 +253,43 @@ impl<'a> Write<'a> {
             let result = writing.await.map_err(|error| status_of(&error))?;
             if result.succeeded {
                 locks.release().await;
-                return planned.into_outcome(&target.resource, result.revision);
+                return planned.into_outcome(&target.resource, result.revision).map(RunEnd::Done);
             }
             basis = self.after_conflict(result).await?;
-            if locks.waited_after_conflict(writer, &key).await {
+            if locks.lock_if_contended(writer, &key).await == Waited::Yes {
                 basis = self.read_local().await?;
             }
         }
     }
 
     async fn read_local(&self) -> Result<Basis, Status> {
-        Ok(Basis { current: self.writer.read_local(&self.target).await?, is_newest: false })
+        Ok(Basis { current: self.writer.read_local(&self.target).await?, is_linearizable: false })
     }
 
-    async fn read_newest(&self) -> Result<Basis, Status> {
-        Ok(Basis { current: self.writer.read_newest(&self.target).await?, is_newest: true })
+    async fn read_linearizable(&self) -> Result<Basis, Status> {
+        Ok(Basis { current: self.writer.read_linearizable(&self.target).await?, is_linearizable: true })
     }
 
-    /// A transaction whose comparison fails reads the object.
+    /// The basis for the next plan. A transaction whose comparison fails reads the object instead, and that read is linearizable.
     async fn after_conflict(&self, result: TransactionResult) -> Result<Basis, Status> {
         let current = match result.responses.into_iter().next() {
             Some(OperationResult::Range(range)) => self.writer.decode(&self.target, range.key_values.into_iter().next()).await?,
-            _ => self.writer.read_newest(&self.target).await?,
+            _ => self.writer.read_linearizable(&self.target).await?,
         };
         // The next plan may read the caches, so they must have the change that made the comparison fail.
         let _ = self.objects().caches().wait_for(result.revision).await;
-        Ok(Basis { current, is_newest: true })
+        Ok(Basis { current, is_linearizable: true })
     }
 
     /// Plans the write, and checks that the caller may do it.
-    async fn plan(&self, current: Option<&Current>, modification: &mut dyn Modification) -> Result<EncodedPlan, Status> {
+    async fn plan(&self, current: Option<&Current>, modification: &mut dyn Modification) -> Result<EncodedPlan, PlanError> {
         node_scope::check(&self.context.user, &self.target, current, modification.kind())?;
         let mut plan = modification.plan(self, current).await?;
         let resource = &self.target.resource;
         let (Some(converter), Some(stored_version), Change::Put(object)) =
             (self.converter(), other_stored_version(resource), &mut plan.change)
         else {
-            return EncodedPlan::new(resource, plan, current, modification.kind(), self.context);
+            return Ok(EncodedPlan::new(resource, plan, current, modification.kind(), self.context)?);
         };
         object.remove_at("metadata.resourceVersion");
         *object = converter.convert(object, stored_version).await?;
@@ -301,12 +301,19 @@ impl<'a> Write<'a> {
     }
 }
 
+/// How the loop for one name ends, unless it fails.
+enum RunEnd {
+    Done(WriteOutcome),
+    /// A mutation has given the new object this name. Nothing has been written.
+    Renamed(String),
+}
+
 /// The object from which a write is planned.
 struct Basis {
     current: Option<Current>,
-    /// This member's own state may be behind. A write finds that out, because the store compares the revision. An error or a dry
-    /// run does not, so both need the newest object.
-    is_newest: bool,
+    /// A local read may be stale. A transaction finds that out, because the store compares the revision. A refusal or a dry run sends
+    /// no transaction, so it needs a linearizable read.
+    is_linearizable: bool,
 }
 
 /// A plan whose object is encoded for the store.
@@ -338,7 +345,7 @@ impl EncodedPlan {
         };
         let stored = to_stored(resource, object)?;
         let before = current.map_or(&[][..], |current| &current.stored);
-        let stored = if kind == WriteKind::Apply { stored } else { without_excess_owners(stored)? };
+        let stored = if kind == WriteKind::Apply { stored } else { drop_managed_fields_if_too_large(stored)? };
         // An object that is too large already may still be made smaller, or deleted.
         let limit = if context.node_name().is_some() { NODE_OBJECT_LIMIT_BYTES } else { OBJECT_LIMIT_BYTES };
         if effect != Effect::Removed && kind != WriteKind::Delete && stored.len() > limit.max(before.len()) {
@@ -362,6 +369,7 @@ impl EncodedPlan {
         };
         compares.append(&mut self.extras.compares);
         success.append(&mut self.extras.operations);
+        // The fence is the Raft term in which the caller was started. The store refuses the transaction in any other term.
         Transaction { compares, success, failure: vec![Operation::get(key)], fence: context.fence }
     }
 
@@ -377,7 +385,7 @@ impl EncodedPlan {
 
 /// As in Kubernetes, an object that is too large with its managed fields is stored without them. So is one that they make too
 /// deep: a client could not send it back.
-fn without_excess_owners(stored: Bytes) -> Result<Bytes, Status> {
+fn drop_managed_fields_if_too_large(stored: Bytes) -> Result<Bytes, Status> {
     if stored.len() <= OBJECT_LIMIT_BYTES && is_nested_within_limits(&stored) {
         return Ok(stored);
     }

@@ -9,7 +9,7 @@ use crate::{
     caller::context::{Origin, RequestContext},
     http::{decode_body, request::Persistence},
     objects::target::{Current, WriteTarget},
-    write::{Modification, Plan, Write},
+    write::{Modification, Plan, PlanError, Write},
 };
 
 impl Write<'_> {
@@ -45,7 +45,7 @@ struct CreateIfMissing(Value);
 
 #[async_trait]
 impl Modification for CreateIfMissing {
-    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status> {
+    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, PlanError> {
         match current {
             Some(current) => Ok(Plan::put(current.value.clone())),
             None => plan_create(write, self.0.clone()).await,
@@ -60,7 +60,7 @@ struct Edit<'a> {
 
 #[async_trait]
 impl Modification for Edit<'_> {
-    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status> {
+    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, PlanError> {
         let current = current.ok_or_else(|| write.target.not_found())?;
         let mut object = current.value.clone();
         (self.change)(&mut object);

@@ -18,22 +18,22 @@ use crate::{
         metadata,
         target::{Current, WriteTarget},
     },
-    write::{Change, Plan, Write},
+    write::{Change, Plan, PlanError, Write},
 };
 
 /// Plans the creation of a decoded object.
 ///
 /// # Errors
 /// 403, 404 (no such namespace) or 422.
-pub async fn plan_create(write: &Write<'_>, mut object: Value) -> Result<Plan, Status> {
+pub async fn plan_create(write: &Write<'_>, mut object: Value) -> Result<Plan, PlanError> {
     // The server drops these, so the client must not own them.
     metadata::fields_mut(&mut object).retain(|name, _| name != "deletionTimestamp" && name != "deletionGracePeriodSeconds");
-    write.record_owners(Part::Main, None, &mut object).await?;
-    plan_create_with_owners(write, object).await
+    write.update_managed_fields(Part::Main, None, &mut object).await?;
+    plan_create_with_managed_fields(write, object).await
 }
 
 /// [`plan_create`] for an object whose managed fields are up to date.
-pub async fn plan_create_with_owners(write: &Write<'_>, mut object: Value) -> Result<Plan, Status> {
+pub async fn plan_create_with_managed_fields(write: &Write<'_>, mut object: Value) -> Result<Plan, PlanError> {
     let Write { writer, target, .. } = write;
     if write.admission().provisions_namespaces() {
         Box::pin(write.provision_namespace()).await?;
@@ -42,8 +42,8 @@ pub async fn plan_create_with_owners(write: &Write<'_>, mut object: Value) -> Re
     metadata::fill_new(&mut object, target.namespace.as_deref(), &target.name, writer.objects.new_uid(), writer.objects.now());
     let mut draft = Draft { has_generated_name, ..Draft::new(object, None, Part::Main) };
     draft.dynamic_request = write.dynamic_request_for(Operation::Create, Part::Main);
-    prepare_and_validate(write, &mut draft).await?;
-    write.admission().finish(&write.request(), &mut draft).await?;
+    mutate_prepare_validate(write, &mut draft).await?;
+    write.admission().allocate_and_validate(&write.request(), &mut draft).await?;
     Ok(Plan { change: Change::Put(draft.object), extras: draft.extras, warnings: draft.warnings })
 }
 
@@ -52,33 +52,39 @@ pub async fn plan_create_with_owners(write: &Write<'_>, mut object: Value) -> Re
 ///
 /// # Errors
 /// 400, 403, 409 or 422.
-pub async fn plan_update(write: &Write<'_>, mut new: Value, current: &Current, part: Part) -> Result<Plan, Status> {
-    write.record_owners(part, Some(&current.value), &mut new).await?;
-    plan_update_with_owners(write, new, current, part).await
+pub async fn plan_update(write: &Write<'_>, mut new: Value, current: &Current, part: Part) -> Result<Plan, PlanError> {
+    write.update_managed_fields(part, Some(&current.value), &mut new).await?;
+    plan_update_with_managed_fields(write, new, current, part).await
 }
 
 /// [`plan_update`] for an object whose managed fields are up to date.
-pub async fn plan_update_with_owners(write: &Write<'_>, mut new: Value, current: &Current, part: Part) -> Result<Plan, Status> {
+pub async fn plan_update_with_managed_fields(
+    write: &Write<'_>,
+    mut new: Value,
+    current: &Current,
+    part: Part,
+) -> Result<Plan, PlanError> {
     let old = &current.value;
     check_version(&write.target, &new, current)?;
     metadata::carry_over(&mut new, old);
     let mut draft = Draft::new(new, Some(old), part);
     draft.dynamic_request = write.dynamic_request_for(Operation::Update, part);
-    prepare_and_validate(write, &mut draft).await?;
+    mutate_prepare_validate(write, &mut draft).await?;
     if completes_deletion(&write.target.resource, &draft.object) {
         write.admission().dynamic().review(&write.request(), &mut draft).await?;
         // The old object has the allocated values. Those in the update may be false.
         let mut extras = write.admission().release(&write.request(), old).await?;
-        // They make the write fail if it was admitted without a webhook or a policy that this master has not seen yet.
+        // These comparisons make the write fail if it was admitted without a webhook or a policy that this master has not seen yet.
         extras.compares.append(&mut draft.extras.compares);
         return Ok(Plan { change: Change::Remove(draft.object), extras, warnings: draft.warnings });
     }
-    write.admission().finish(&write.request(), &mut draft).await?;
+    write.admission().allocate_and_validate(&write.request(), &mut draft).await?;
     restore_times_if_unchanged(old, &mut draft.object);
     Ok(Plan { change: Change::Put(draft.object), extras: draft.extras, warnings: draft.warnings })
 }
 
-async fn prepare_and_validate(write: &Write<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
+/// Runs mutating admission, and then lets the kind prepare and validate the object.
+async fn mutate_prepare_validate(write: &Write<'_>, draft: &mut Draft<'_>) -> Result<(), PlanError> {
     authorize_loop(write, if draft.old.is_some() { "update" } else { "create" }, draft.part).await?;
     write.admission().mutate(&write.request(), draft).await?;
     draft.warnings.extend(trireme_kinds::metadata::drop_repeated_owners(&mut draft.object));

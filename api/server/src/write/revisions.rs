@@ -9,7 +9,8 @@ use trireme_storage::model::{KeyRange, Operation};
 
 use crate::objects::{cache::Caches, keys};
 
-pub fn separate(caches: &Caches, operations: Vec<Operation>) -> Vec<Operation> {
+/// Inserts a step to the next revision before each operation on a kind that the transaction has changed already.
+pub fn one_revision_per_object(caches: &Caches, operations: Vec<Operation>) -> Vec<Operation> {
     if operations.len() < 2 {
         return operations;
     }

@@ -49,9 +49,9 @@ impl Writer {
         self.decode(target, self.objects.read_local(target).await?).await
     }
 
-    /// As [`Objects::read_newest`], in the version of the target.
-    pub async fn read_newest(&self, target: &WriteTarget) -> Result<Option<Current>, Status> {
-        self.decode(target, self.objects.read_newest(target).await?).await
+    /// As [`Objects::read_linearizable`], in the version of the target.
+    pub async fn read_linearizable(&self, target: &WriteTarget) -> Result<Option<Current>, Status> {
+        self.decode(target, self.objects.read_linearizable(target).await?).await
     }
 
     pub(super) async fn decode(&self, target: &WriteTarget, found: Option<KeyValue>) -> Result<Option<Current>, Status> {

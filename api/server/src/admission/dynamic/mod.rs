@@ -5,7 +5,6 @@
 //! - **Invariant**: no webhook or policy sees the objects that configure them, so a broken one can always be deleted.
 //! - **Invariant**: a write holds no lock and no thread while it waits for a webhook.
 
-mod attempts;
 mod conditions;
 mod evaluation;
 mod expression;
@@ -24,13 +23,14 @@ mod view;
 mod webhook;
 mod webhook_calls;
 mod webhook_response;
+mod webhook_results;
 
 pub use self::{
-    attempts::{Attempts, Interruption},
     metrics::DynamicMetrics,
     reinvocation::Reinvocation,
     request::{Operation, Options, Request},
     rules::{Configurations, GROUP, plugin_of},
     state::Dynamic,
     steps::marker_key,
+    webhook_results::WebhookResults,
 };

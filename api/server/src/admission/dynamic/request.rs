@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use trireme_kinds::{names::BuiltIn, registry::Resource, status::Status};
 use trireme_schema::json::Json;
 
-use super::attempts::Attempts;
+use super::webhook_results::WebhookResults;
 use crate::{caller::context::RequestContext, http::warnings::Warnings, objects::metadata, query::Query};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ pub struct Request<'a> {
     /// `None` if no client would get them.
     pub warnings: Option<&'a Warnings>,
     /// Set if the request can be planned more than once.
-    pub attempts: Option<&'a Attempts>,
+    pub webhook_results: Option<&'a WebhookResults>,
 }
 
 impl<'a> Request<'a> {

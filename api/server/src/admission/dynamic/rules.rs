@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     admission::switches::PluginSwitches,
-    objects::cache::{FollowedChange, Follower},
+    objects::cache::{ChangeObserver, ObservedChange},
 };
 
 pub const GROUP: &str = "admissionregistration.k8s.io";
@@ -86,8 +86,8 @@ impl Configurations {
     }
 
     /// Compiles without the lock, so that requests go on meanwhile.
-    fn change(&self, mut mutating: Compiled, mut validating: Compiled, changes: &[FollowedChange]) {
-        for FollowedChange { segment, path, object } in changes {
+    fn change(&self, mut mutating: Compiled, mut validating: Compiled, changes: &[ObservedChange]) {
+        for ObservedChange { segment, path, object } in changes {
             let object = object.as_ref().map(|object| object.value());
             let plural = segment.rsplit('/').next().unwrap_or_default();
             if let Some(kind) = plural.strip_prefix("mutating") {
@@ -111,12 +111,12 @@ pub fn plugin_of(plural: &str) -> &'static str {
     }
 }
 
-impl Follower for Configurations {
-    fn follows(&self, segment: &str) -> bool {
+impl ChangeObserver for Configurations {
+    fn observes(&self, segment: &str) -> bool {
         segment.split_once('/').is_some_and(|(group, plural)| group == GROUP && self.switches.is_on(plugin_of(plural)))
     }
 
-    fn apply(&self, changes: &[FollowedChange], _: Revision) {
+    fn apply(&self, changes: &[ObservedChange], _: Revision) {
         let state = self.state.read();
         let mutating = state.mutating.clone();
         let validating = state.validating.clone();
@@ -124,7 +124,7 @@ impl Follower for Configurations {
         self.change(mutating, validating, changes);
     }
 
-    fn replace(&self, objects: &[FollowedChange], _: Revision) {
+    fn replace(&self, objects: &[ObservedChange], _: Revision) {
         self.change(Compiled::default(), Compiled::default(), objects);
     }
 }

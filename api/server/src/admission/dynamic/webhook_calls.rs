@@ -23,6 +23,7 @@ use super::{
     webhook_response::{self, WebhookResponse},
 };
 use crate::{
+    admission::PlanError,
     caller::audit_notes::Level,
     limits::{caller_class::CallerClass, work_pool::HEAVY_BYTES},
 };
@@ -36,7 +37,7 @@ impl Dynamic {
         subject: &Subject<'_>,
         object: &mut Value,
         rounds: &mut Rounds,
-    ) -> Result<(), Status> {
+    ) -> Result<(), PlanError> {
         rounds.begin(object);
         for (position, webhook) in webhooks {
             let Some(view) = self.view_if_matching(webhook, subject, object).await? else { continue };
@@ -44,13 +45,13 @@ impl Dynamic {
             if !rounds.is_due(&key) {
                 continue;
             }
-            let place = format!("{ANNOTATION_DOMAIN}/round_{}_index_{position}", rounds.number());
-            let patched = Box::pin(self.mutate_by(webhook, subject.request, view, &place)).await;
+            let annotation_suffix = format!("{ANNOTATION_DOMAIN}/round_{}_index_{position}", rounds.number());
+            let patched = Box::pin(self.mutate_by(webhook, subject.request, view, &annotation_suffix)).await;
             let audit = &subject.request.context.audit;
             if audit.is_on() {
                 let mutated = matches!(patched, Ok(Some(_)));
                 let note = json!({ "configuration": webhook.configuration, "webhook": webhook.name, "mutated": mutated });
-                audit.annotate(&format!("mutation.{place}"), &note.to_string());
+                audit.annotate(&format!("mutation.{annotation_suffix}"), &note.to_string());
             }
             if let Some(patched) = patched? {
                 *object = patched;
@@ -70,25 +71,26 @@ impl Dynamic {
         webhook: &Arc<Webhook>,
         request: &Request<'_>,
         view: View<'_>,
-        place: &str,
-    ) -> Result<Option<Value>, Status> {
-        let failed_open = format!("failed-open.mutation.{place}");
-        let Some(patch) = self.ask(webhook, request, &view, &failed_open).await? else { return Ok(None) };
+        annotation_suffix: &str,
+    ) -> Result<Option<Value>, PlanError> {
+        let failed_open = format!("failed-open.mutation.{annotation_suffix}");
+        let Some(patch) = self.call(webhook, request, &view, &failed_open).await? else { return Ok(None) };
         if view.object.is_null() {
             let why = "attempted to modify the object, which is not supported for this operation";
-            return Err(Status::internal_error(format!("admission webhook {:?} {why}", webhook.name)));
+            return Err(Status::internal_error(format!("admission webhook {:?} {why}", webhook.name)).into());
         }
         let mut patched = json_patch(&view.object, &patch).map_err(Status::internal_error)?;
         view.decode(request, &mut patched)?;
         if request.context.audit.level() >= Level::Request {
             let mut note = json!({ "configuration": webhook.configuration, "webhook": webhook.name, "patchType": "JSONPatch" });
             note.set("patch", patch);
-            request.context.audit.annotate(&format!("patch.{place}"), &note.to_string());
+            request.context.audit.annotate(&format!("patch.{annotation_suffix}"), &note.to_string());
         }
         if patched == *view.object {
             return Ok(None);
         }
-        self.convert(request, Cow::Owned(patched), request.resource).await.map(|object| Some(object.into_owned()))
+        let converted = self.convert(request, Cow::Owned(patched), request.resource).await?;
+        Ok(Some(converted.into_owned()))
     }
 
     pub(super) async fn call_validating_webhooks(
@@ -96,7 +98,7 @@ impl Dynamic {
         webhooks: &[NumberedWebhook],
         subject: &Subject<'_>,
         object: &Value,
-    ) -> Result<(), Status> {
+    ) -> Result<(), PlanError> {
         let mut matching = Vec::new();
         for (_, webhook) in webhooks {
             matching.extend(self.view_if_matching(webhook, subject, object).await?.map(|view| (webhook, view)));
@@ -104,9 +106,12 @@ impl Dynamic {
         let mut calls = Vec::new();
         for (position, (webhook, view)) in matching.iter().enumerate() {
             let failed_open = format!("failed-open.validating.{ANNOTATION_DOMAIN}/round_0_index_{position}");
-            calls.push(async move { self.ask(webhook, subject.request, view, &failed_open).await });
+            calls.push(async move { self.call(webhook, subject.request, view, &failed_open).await });
         }
-        join_all(calls).await.into_iter().try_for_each(|response| response.map(drop))
+        for result in join_all(calls).await {
+            result?;
+        }
+        Ok(())
     }
 
     async fn view_if_matching<'a>(
@@ -130,14 +135,16 @@ impl Dynamic {
     }
 
     /// Returns the webhook's patch. `failed_open` is the audit annotation for a failure that is ignored.
-    async fn ask(
+    async fn call(
         &self,
         webhook: &Arc<Webhook>,
         request: &Request<'_>,
         view: &View<'_>,
         failed_open: &str,
-    ) -> Result<Option<Value>, Status> {
-        request.attempts.map(|attempts| attempts.before_call()).transpose()?;
+    ) -> Result<Option<Value>, PlanError> {
+        if let Some(results) = request.webhook_results {
+            results.begin_call()?;
+        }
         let started = Instant::now();
         let span = tracing::debug_span!("webhook", webhook = webhook.name);
         let response = self.exchange(webhook, request, view).instrument(span).await;
@@ -153,18 +160,23 @@ impl Dynamic {
                 audit.annotate(failed_open, &webhook.name);
                 return Ok(None);
             }
-            Err(why) => return Err(Status::internal_error(format!("failed calling webhook {:?}: {why}", webhook.name))),
+            Err(why) => return Err(Status::internal_error(format!("failed calling webhook {:?}: {why}", webhook.name)).into()),
         };
-        for (key, value) in response.audit_annotations.iter().filter(|_| audit.is_on()) {
-            let key = format!("{}/{key}", webhook.name);
-            if names::is_qualified_name(&key).is_empty() {
-                audit.annotate(&key, value);
+        if audit.is_on() {
+            for (key, value) in &response.audit_annotations {
+                let key = format!("{}/{key}", webhook.name);
+                if names::is_qualified_name(&key).is_empty() {
+                    audit.annotate(&key, value);
+                }
             }
         }
         for warning in &response.warnings {
             request.warn(warning);
         }
-        response.refusal.map_or(Ok(response.patch), Err)
+        match response.refusal {
+            Some(refusal) => Err(refusal.into()),
+            None => Ok(response.patch),
+        }
     }
 
     async fn exchange(&self, webhook: &Arc<Webhook>, request: &Request<'_>, view: &View<'_>) -> Result<WebhookResponse, String> {
@@ -187,18 +199,19 @@ fn review(webhook: &Webhook, uid: &str, request: &Request<'_>, view: &View<'_>) 
     struct Review<'a> {
         kind: &'static str,
         api_version: String,
-        request: Asked<'a>,
+        request: AdmissionRequest<'a>,
     }
     #[derive(Serialize)]
     #[serde(rename_all = "camelCase")]
-    struct Asked<'a> {
+    struct AdmissionRequest<'a> {
         uid: &'a str,
         #[serde(flatten)]
         attributes: Value,
         object: &'a Value,
         old_object: &'a Value,
     }
-    let request = Asked { uid, attributes: request.to_json(&view.resource), object: &view.object, old_object: &view.old };
+    let request =
+        AdmissionRequest { uid, attributes: request.to_json(&view.resource), object: &view.object, old_object: &view.old };
     let api_version = format!("admission.k8s.io/{}", webhook.review_version);
     // Values always have a JSON form.
     serde_json::to_vec(&Review { kind: "AdmissionReview", api_version, request }).unwrap_or_default()

@@ -19,6 +19,7 @@ use trireme_schema::json::Json;
 use crate::{
     admission::{
         config_file::load_plugin,
+        plan_error::PlanError,
         plugin::{Draft, Plugin, WriteRequest},
     },
     expiring_cache::digest,
@@ -109,7 +110,7 @@ impl Plugin for ImagePolicyWebhook {
         resource.is(BuiltIn::Pods)
     }
 
-    async fn review(&self, write: &WriteRequest<'_>, Draft { object: pod, part, .. }: &mut Draft<'_>) -> Result<(), Status> {
+    async fn review(&self, write: &WriteRequest<'_>, Draft { object: pod, part, .. }: &mut Draft<'_>) -> Result<(), PlanError> {
         let lists: &[&str] = match part {
             Part::Main => &["spec.containers", "spec.initContainers"],
             Part::EphemeralContainers => &["spec.ephemeralContainers"],
@@ -128,9 +129,8 @@ impl Plugin for ImagePolicyWebhook {
         let audit = &write.context.audit;
         let Ok(status) = Box::pin(policy.webhook.ask(key, Asker::Authenticated, write.objects.now(), review)).await else {
             if !policy.allows_on_failure {
-                return Err(write
-                    .target
-                    .forbidden("the image policy webhook cannot be reached; the master's log has the reason"));
+                let why = "the image policy webhook cannot be reached; the master's log has the reason";
+                return Err(write.target.forbidden(why).into());
             }
             audit.annotate(&format!("{AUDIT_PREFIX}failed-open"), "true");
             pod.set_entry("metadata.annotations", FAILED_OPEN_ANNOTATION, "true");
@@ -141,8 +141,8 @@ impl Plugin for ImagePolicyWebhook {
         }
         match status.reason.as_str() {
             _ if status.allowed => Ok(()),
-            "" => Err(write.target.forbidden("one or more images rejected by webhook backend")),
-            why => Err(write.target.forbidden(&format!("image policy webhook backend denied one or more images: {why}"))),
+            "" => Err(write.target.forbidden("one or more images rejected by webhook backend").into()),
+            why => Err(write.target.forbidden(&format!("image policy webhook backend denied one or more images: {why}")).into()),
         }
     }
 }

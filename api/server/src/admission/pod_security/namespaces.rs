@@ -16,7 +16,10 @@ use trireme_schema::json::Json;
 
 use super::{LABEL_PREFIX, PodSecurityConfig, Policy, Standard, violations};
 use crate::{
-    admission::plugin::{Draft, Plugin, WriteRequest},
+    admission::{
+        plan_error::PlanError,
+        plugin::{Draft, Plugin, WriteRequest},
+    },
     limits::work_pool::run_blocking,
     objects::cache::CachedObject,
     watched_file::WatchedFile,
@@ -36,7 +39,7 @@ impl Plugin for PodSecurityLabels {
         resource.is(BuiltIn::Namespaces)
     }
 
-    async fn review(&self, write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
+    async fn review(&self, write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), PlanError> {
         if draft.part != Part::Main {
             return Ok(());
         }
@@ -47,7 +50,7 @@ impl Plugin for PodSecurityLabels {
         let old = draft.old.map(parse);
         // A namespace that has invalid labels already can keep them.
         if !errors.is_empty() && old.as_ref().is_none_or(|(_, old_errors)| *old_errors != errors) {
-            return Err(Status::invalid(&write.target.resource, &name, &errors));
+            return Err(Status::invalid(&write.target.resource, &name, &errors).into());
         }
         let new = policy.enforce;
         let may_be_stricter =

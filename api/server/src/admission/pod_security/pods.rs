@@ -15,7 +15,10 @@ use trireme_storage::model::Compare;
 
 use super::{LABEL_PREFIX, PodSecurityConfig, Policy, containers, violations};
 use crate::{
-    admission::plugin::{Draft, Plugin, WriteRequest},
+    admission::{
+        plan_error::PlanError,
+        plugin::{Draft, Plugin, WriteRequest},
+    },
     objects::keys,
     watched_file::WatchedFile,
 };
@@ -41,7 +44,7 @@ impl Plugin for PodSecurity {
         resource.is(BuiltIn::Pods) || template_path(resource).is_some()
     }
 
-    async fn review(&self, write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
+    async fn review(&self, write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), PlanError> {
         let template = template_path(&write.target.resource);
         let pod = template.map_or(&draft.object, |path| draft.object.at(path));
         let needs_no_check = |old: &Value| match template {
@@ -57,7 +60,7 @@ impl Plugin for PodSecurity {
         let name = write.target.namespace.as_deref().unwrap_or_default();
         let Some(namespaces) = objects.resource(BuiltIn::Namespaces) else { return Ok(()) };
         let Some(namespace) = objects.cached(BuiltIn::Namespaces, name) else {
-            return if template.is_some() { Ok(()) } else { Err(Status::not_found(namespaces, name)) };
+            return if template.is_some() { Ok(()) } else { Err(Status::not_found(namespaces, name).into()) };
         };
         // The cache may lack a new level. Each creation has this comparison already.
         if draft.old.is_some() && template.is_none() {
@@ -71,7 +74,7 @@ impl Plugin for PodSecurity {
         if template.is_none() {
             annotate(write, "enforce-policy", policy.enforce);
             if let Some(report) = report(policy.enforce) {
-                return Err(write.target.forbidden(&format!("violates {report}")));
+                return Err(write.target.forbidden(&format!("violates {report}")).into());
             }
         }
         let is_enforced = template.is_none() && policy.warn == policy.enforce;

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -14,7 +15,7 @@ use trireme_storage::{
 };
 
 use super::{
-    CRDS, Caches, ObjectMap, ResourceCache, budget, follower,
+    CRDS, Caches, ObjectMap, ResourceCache, budget, observer,
     resource::{PathChange, size_bytes},
 };
 use crate::{
@@ -34,36 +35,47 @@ const RETIRED_EVENTS_LIFETIME: Duration = Duration::from_secs(5);
 /// The tasks that read the objects of changed CRDs again.
 type Refreshes = JoinSet<Result<(), StoreError>>;
 
-/// The caches of a master that has just started are so far behind its store that filling them again is faster.
-struct FarBehind;
+/// Why the feeder has stopped following the store. It never stops without a reason.
+#[derive(Debug)]
+enum FeedError {
+    /// The caches of a master that has just started are so far behind its store that filling them again is faster.
+    FarBehind,
+    Store(StoreError),
+}
+
+impl From<StoreError> for FeedError {
+    fn from(error: StoreError) -> Self {
+        Self::Store(error)
+    }
+}
 
 impl Caches {
     /// Fills the caches and applies every change of the store to them until `shutdown` is cancelled. Retries after errors of the
     /// store. Sets `is_stalled` while a value cannot be read.
     pub async fn run(&self, store: Arc<dyn Store>, is_stalled: &Sender<bool>, shutdown: CancellationToken) {
         loop {
-            let fed = tokio::select! {
+            let Err(error) = tokio::select! {
                 () = shutdown.cancelled() => return,
                 fed = self.feed(&store, is_stalled) => fed,
                 never = budget::expire_events(|| (self.catalogue(), self.applied())) => match never {},
             };
-            match fed {
-                Ok(FarBehind) => tracing::info!("the watch cache is far behind the store; refilling it"),
-                Err(StoreError::Diverged(_)) => {
+            match error {
+                FeedError::FarBehind => tracing::info!("the watch cache is far behind the store; refilling it"),
+                FeedError::Store(StoreError::Diverged(_)) => {
                     tracing::error!("the store stopped serving; clearing the watch cache");
                     self.clear();
                     return;
                 }
-                Err(StoreError::Compacted { .. }) => {
+                FeedError::Store(StoreError::Compacted { .. }) => {
                     tracing::info!("the store compacted events that the watch cache has not seen; refilling the cache");
                 }
-                Err(StoreError::Failed(error)) => {
+                FeedError::Store(StoreError::Failed(error)) => {
                     if !is_stalled.send_replace(true) {
                         tracing::error!(error, "failed to read the store; not serving objects until that works again");
                         self.freeze();
                     }
                 }
-                Err(error) => tracing::warn!(%error, "failed to watch the store; refilling the watch cache"),
+                FeedError::Store(error) => tracing::warn!(%error, "failed to watch the store; refilling the watch cache"),
             }
             let delay = if *is_stalled.borrow() { STALLED_RETRY_DELAY } else { RETRY_DELAY };
             tokio::select! {
@@ -73,8 +85,8 @@ impl Caches {
         }
     }
 
-    /// Fills the caches, then applies the events of the store until its watch fails.
-    async fn feed(&self, store: &Arc<dyn Store>, is_stalled: &Sender<bool>) -> Result<FarBehind, StoreError> {
+    /// Fills the caches, then applies the events of the store until that fails or the caches are too far behind.
+    async fn feed(&self, store: &Arc<dyn Store>, is_stalled: &Sender<bool>) -> Result<Infallible, FeedError> {
         let at = store.revision();
         self.fill(store, at).await?;
         let objects: usize = self.catalogue().caches().map(|cache| cache.object_count()).sum();
@@ -89,13 +101,13 @@ impl Caches {
                 is_stalled.send_replace(false);
                 self.filled.send_replace(true);
             }
-            // Later, a new fill would make all watchers list again.
+            // This happens only at start-up, because filling the caches again makes every watcher list again.
             if !self.has_caught_up.load(Ordering::Relaxed) && store.revision().0 > self.applied().0 + lag_limit {
-                return Ok(FarBehind);
+                return Err(FeedError::FarBehind);
             }
             let batch = tokio::select! {
                 biased;
-                error = first_error(&mut refreshes) => return Err(error),
+                error = first_error(&mut refreshes) => return Err(error.into()),
                 batch = watch.next() => batch?,
             };
             unchecked_bytes += self.apply(store, batch, &mut refreshes).await?;
@@ -106,7 +118,7 @@ impl Caches {
         }
     }
 
-    /// Ends every watch, so that clients turn to other masters. The objects stay, because none of them was deleted.
+    /// Ends every watch, so that clients move to other masters. The objects stay, because none of them was deleted.
     fn freeze(&self) {
         self.filled.send_replace(false);
         for cache in self.catalogue().caches() {
@@ -131,12 +143,12 @@ impl Caches {
         if let Some((_, crds)) = filled.iter().find(|(cache, _)| cache.segment() == CRDS) {
             let removed = catalogue.crds.keys().filter(|name| !crds.contains_key(name.as_str()));
             let present = crds.iter().map(|(name, object)| (name.to_string(), Some(object.clone())));
-            self.define(store, removed.map(|name| (name.clone(), None)).chain(present).collect(), at, None).await?;
+            self.apply_crd_changes(store, removed.map(|name| (name.clone(), None)).chain(present).collect(), at, None).await?;
         }
         for (cache, objects) in filled {
             cache.replace(objects, at);
         }
-        follower::fill_all(&self.followers, &self.catalogue(), at).await;
+        observer::fill_all(&self.observers, &self.catalogue(), at).await;
         self.applied.set(at);
         Ok(())
     }
@@ -154,9 +166,9 @@ impl Caches {
         };
         // First, so that a client that sees a CRD become established finds its kind served.
         if let Some(crds) = changes.get(CRDS) {
-            self.define(store, crds.clone(), revision, Some(refreshes)).await?;
+            self.apply_crd_changes(store, crds.clone(), revision, Some(refreshes)).await?;
         }
-        follower::apply_to_all(&self.followers, &changes, revision).await;
+        observer::apply_to_all(&self.observers, &changes, revision).await;
         let new_bytes = changes.values().flatten().filter_map(|(_, object)| object.as_deref()).map(size_bytes).sum();
         for (segment, changes) in changes {
             if let Some(cache) = catalogue.caches.get(&segment) {
@@ -169,7 +181,7 @@ impl Caches {
 
     /// Replaces the catalogue after changes of CRDs at a revision. With `refreshes`, the objects of a changed kind
     /// are read in the background. That requires caches which are complete up to the previous revision.
-    async fn define(
+    async fn apply_crd_changes(
         &self,
         store: &Arc<dyn Store>,
         changes: Vec<PathChange>,
@@ -179,8 +191,8 @@ impl Caches {
         let before = self.catalogue();
         let base = self.catalogue();
         let names: BTreeSet<String> = changes.iter().map(|(name, _)| name.clone()).collect();
-        let change = move || base.changed(changes.iter().map(|(name, object)| (name.as_str(), object.as_deref())));
-        let after = Arc::new(run_blocking(change).await);
+        let build_catalogue = move || base.changed(changes.iter().map(|(name, object)| (name.as_str(), object.as_deref())));
+        let after = Arc::new(run_blocking(build_catalogue).await);
         for cache in names.iter().filter_map(|name| after.cache_not_in(&before, name)).collect::<Vec<_>>() {
             match (before.cache_of_segment(cache.segment()), &mut refreshes) {
                 (Some(previous), Some(refreshes)) => {
@@ -282,7 +294,10 @@ mod tests {
                 caches.applied.reached(store.revision()).await;
             };
             let has_skipped = tokio::select! {
-                fed = caches.feed(&store, &is_stalled) => matches!(fed.unwrap(), FarBehind),
+                fed = caches.feed(&store, &is_stalled) => {
+                    assert!(matches!(fed, Err(FeedError::FarBehind)), "{fed:?}");
+                    true
+                }
                 () = writing => false,
             };
             assert_eq!(has_skipped, !has_caught_up);

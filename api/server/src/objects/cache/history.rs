@@ -7,7 +7,7 @@ use trireme_storage::{
     store::{Store, StoreError},
 };
 
-use super::{CacheEvent, CachedObject, Caches, ObjectMap, ResourceCache, Snapshot, budget, resource::size_bytes};
+use super::{CachedObject, Caches, ObjectChange, ObjectMap, ResourceCache, Snapshot, budget, resource::size_bytes};
 use crate::objects::keys;
 
 /// How much memory the events of all resources may need in one load. A minute of the changes of a large cluster fits.
@@ -18,7 +18,7 @@ struct LoadedEvents {
     cache: Arc<ResourceCache>,
     /// The ring has all events after this revision.
     floor: Revision,
-    events: Vec<Arc<CacheEvent>>,
+    events: Vec<Arc<ObjectChange>>,
     /// The objects after the last event.
     objects: HashMap<String, Arc<CachedObject>>,
     size_bytes: usize,
@@ -198,7 +198,7 @@ impl LoadedEvents {
             self.objects.insert(path.to_owned(), object.clone());
         }
         if previous.is_some() || current.is_some() {
-            let event = CacheEvent::new(revision, current, previous);
+            let event = ObjectChange::new(revision, current, previous);
             added_bytes += event.size_bytes();
             self.events.push(Arc::new(event));
         }

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use super::{CacheEvent, bucket::Bucket, watcher::Watcher};
+use super::{ObjectChange, bucket::Bucket, watcher::Watcher};
 
 /// The watchers of one resource by bucket.
 #[derive(Default)]
@@ -33,7 +33,7 @@ impl WatcherIndex {
     }
 
     /// Calls `deliver` once for each watcher that the events may concern. Removes those for which it returns false.
-    pub fn for_each_candidate(&mut self, events: &[Arc<CacheEvent>], mut deliver: impl FnMut(&Watcher) -> bool) {
+    pub fn for_each_candidate(&mut self, events: &[Arc<ObjectChange>], mut deliver: impl FnMut(&Watcher) -> bool) {
         if self.buckets.is_empty() {
             return;
         }

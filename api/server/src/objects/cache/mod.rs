@@ -2,6 +2,15 @@
 //! feeds all of them.
 //!
 //! Invariant: a watcher gets every change that its filter selects exactly once, in the order of revisions, or its stream ends.
+//!
+//! | State | Cause | The objects | Running watches |
+//! | --- | --- | --- | --- |
+//! | filled | The feeder has caught up with the store. | are served | continue |
+//! | filled again | The feeder's watch of the store has failed. | are replaced | end with 410 |
+//! | frozen | A stored value cannot be read, which also sets `is_stalled`. | stay, but are not served | end with 410 |
+//! | cleared | The store has diverged from the other masters. | are removed | end with 410 |
+//! | retired | The CRD has changed or was deleted, so this cache is replaced. | stay | end without an error |
+//! | stale | This cache replaces a retired one, and is reading its objects again. | are not served yet | wait to start |
 
 mod applied;
 mod bucket;
@@ -11,11 +20,11 @@ mod catalogue;
 mod event;
 mod feeder;
 mod filter;
-mod follower;
 mod history;
 mod index;
 mod node_changes;
 mod object;
+mod observer;
 mod pinned_snapshots;
 mod resource;
 mod snapshot;
@@ -32,10 +41,10 @@ use std::{
 };
 
 pub use catalogue::{CRDS, Catalogue};
-pub use event::{CacheEvent, ChangeKind, Delivery, WatchEvent};
+pub use event::{Delivery, EventType, ObjectChange, WatchEvent};
 pub use filter::Filter;
-pub use follower::{FollowedChange, Follower};
 pub use object::{CachedObject, ObjectMap, ObjectReader};
+pub use observer::{ChangeObserver, ObservedChange};
 pub use resource::{ResourceCache, SubscribeError};
 pub use snapshot::Snapshot;
 pub use subscription::{Subscription, TryNext};
@@ -56,13 +65,13 @@ pub struct Caches {
     catalogue: watch::Sender<Arc<Catalogue>>,
     /// The caches and the watchers have every change up to this revision. Written by the feeder.
     applied: Applied,
-    /// Whether the caches have been complete once. Written by the feeder.
+    /// Whether the caches are complete and may be served. Written by the feeder.
     filled: watch::Sender<bool>,
     /// Whether a read barrier has succeeded since the start.
     has_caught_up: AtomicBool,
     /// Locked while events are loaded from the store's history.
     loading_history: Arc<Mutex<()>>,
-    followers: Vec<Arc<dyn Follower>>,
+    observers: Vec<Arc<dyn ChangeObserver>>,
 }
 
 /// The cache did not reach a revision in time.
@@ -74,14 +83,14 @@ pub struct CacheBehind {
 
 impl Caches {
     /// Empty caches for the built-in kinds. Each keeps up to `ring_capacity` events.
-    pub fn new(builtin: Vec<Versions>, ring_capacity: usize, followers: Vec<Arc<dyn Follower>>) -> Self {
+    pub fn new(builtin: Vec<Versions>, ring_capacity: usize, observers: Vec<Arc<dyn ChangeObserver>>) -> Self {
         Self {
             catalogue: watch::Sender::new(Arc::new(Catalogue::new(builtin, ring_capacity))),
             applied: Applied::default(),
             filled: watch::Sender::new(false),
             has_caught_up: AtomicBool::new(false),
             loading_history: Arc::default(),
-            followers,
+            observers,
         }
     }
 
@@ -114,7 +123,7 @@ impl Caches {
         *self.filled.borrow()
     }
 
-    /// Returns when the caches can no longer follow the store. Streams must end then, so that their clients turn to other
+    /// Returns when the caches can no longer follow the store. Streams must end then, so that their clients move to other
     /// masters.
     pub fn frozen(&self) -> impl Future<Output = ()> + use<> {
         let mut filled = self.filled.subscribe();

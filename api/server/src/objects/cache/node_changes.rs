@@ -8,7 +8,7 @@ use std::{
 
 use trireme_storage::model::Revision;
 
-use super::CacheEvent;
+use super::ObjectChange;
 
 #[derive(Default)]
 pub struct NodeChanges {
@@ -24,7 +24,7 @@ struct Changes {
     revisions: VecDeque<Revision>,
 }
 
-fn nodes_of(event: &CacheEvent) -> impl Iterator<Item = &str> {
+fn nodes_of(event: &ObjectChange) -> impl Iterator<Item = &str> {
     [&event.previous, &event.current].into_iter().filter_map(|object| object.as_ref()?.node())
 }
 
@@ -45,7 +45,7 @@ impl NodeChanges {
         Some(*revisions.iter().find(|revision| **revision > after)?..=*revisions.back()?)
     }
 
-    pub fn on_new_event(&mut self, event: &CacheEvent) {
+    pub fn on_new_event(&mut self, event: &ObjectChange) {
         for node in nodes_of(event) {
             match self.by_node.get_mut(node) {
                 Some(changes) if changes.revisions.back() == Some(&event.revision) => {}
@@ -56,7 +56,7 @@ impl NodeChanges {
     }
 
     /// Forgets a node that has neither pods nor events left, because a pod can name any node.
-    pub fn on_dropped_event(&mut self, event: &CacheEvent, has_pods: impl Fn(&str) -> bool) {
+    pub fn on_dropped_event(&mut self, event: &ObjectChange, has_pods: impl Fn(&str) -> bool) {
         for node in nodes_of(event) {
             let Some(changes) = self.by_node.get_mut(node) else { continue };
             changes.floor = changes.floor.max(event.revision);

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use trireme_storage::model::Revision;
 
-use super::{CacheEvent, Delivery, Filter, bucket::Bucket};
+use super::{Delivery, Filter, ObjectChange, bucket::Bucket};
 
 pub struct Watcher {
     pub id: u64,
@@ -23,7 +23,7 @@ pub struct Watcher {
 pub struct Position {
     /// All events that the watcher has yet to read are within these revisions.
     pub unread: Option<RangeInclusive<Revision>>,
-    /// What follows them.
+    /// How the watch ends after the unread events; `None` while it continues.
     pub end: Option<WatcherEnd>,
 }
 
@@ -39,8 +39,10 @@ pub enum WatcherEnd {
 pub struct TooSlow;
 
 impl Position {
+    /// Disconnects the watcher if the ring has dropped one of its unread events.
+    ///
     /// `floor` is the revision after which the ring has all events.
-    fn check(&mut self, floor: Revision) -> Result<(), TooSlow> {
+    fn disconnect_if_overtaken(&mut self, floor: Revision) -> Result<(), TooSlow> {
         if self.unread.take_if(|unread| *unread.start() <= floor).is_some() {
             self.end = Some(WatcherEnd::Disconnected);
             return Err(TooSlow);
@@ -53,8 +55,8 @@ impl Watcher {
     /// Records that the watcher selects an event of this revision, which is the newest.
     pub fn add_unread(&self, revision: Revision, floor: Revision) -> Result<(), TooSlow> {
         let mut position = self.position.lock();
-        position.check(floor)?;
-        // It has found out itself that it is too slow, and is about to leave.
+        position.disconnect_if_overtaken(floor)?;
+        // The watcher has already noticed that it is too slow, and is about to leave.
         if position.end.is_some() {
             return Ok(());
         }
@@ -65,14 +67,14 @@ impl Watcher {
     }
 
     /// The unread events of the oldest revision that has any.
-    pub fn read_next(&self, ring: &VecDeque<Arc<CacheEvent>>, floor: Revision) -> Result<Option<Delivery>, TooSlow> {
+    pub fn read_next(&self, ring: &VecDeque<Arc<ObjectChange>>, floor: Revision) -> Result<Option<Delivery>, TooSlow> {
         let mut position = self.position.lock();
-        position.check(floor)?;
+        position.disconnect_if_overtaken(floor)?;
         let Some((first, last)) = position.unread.take().map(RangeInclusive::into_inner) else { return Ok(None) };
         let mut start = ring.partition_point(|event| event.revision < first);
         while let Some(revision) = ring.get(start).map(|event| event.revision).filter(|revision| *revision <= last) {
             let count = ring.range(start..).take_while(|event| event.revision == revision).count();
-            if let Some(delivery) = Delivery::of(ring.range(start..start + count), &self.filter) {
+            if let Some(delivery) = Delivery::for_watcher(ring.range(start..start + count), &self.filter) {
                 position.unread = (revision < last).then(|| revision.next()..=last);
                 return Ok(Some(delivery));
             }

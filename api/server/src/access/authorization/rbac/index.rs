@@ -19,7 +19,7 @@ use super::{
 use crate::{
     access::authorization::Attributes,
     caller::user::UserInfo,
-    objects::cache::{FollowedChange, Follower},
+    objects::cache::{ChangeObserver, ObservedChange},
 };
 
 /// How many missing roles a message names.
@@ -125,14 +125,14 @@ fn resolve<'a>(role: &RoleRef, (cluster, local): (Option<&'a Scope>, Option<&'a 
     }
 }
 
-impl Follower for RbacIndex {
-    fn follows(&self, segment: &str) -> bool {
+impl ChangeObserver for RbacIndex {
+    fn observes(&self, segment: &str) -> bool {
         segment
             .strip_prefix(GROUP)
             .is_some_and(|rest| ["/roles", "/rolebindings", "/clusterroles", "/clusterrolebindings"].contains(&rest))
     }
 
-    fn apply(&self, changes: &[FollowedChange], _: Revision) {
+    fn apply(&self, changes: &[ObservedChange], _: Revision) {
         let updates: Vec<Update<'_>> = changes.iter().filter_map(Update::read).collect();
         let mut policy = self.0.write();
         for update in updates {
@@ -140,7 +140,7 @@ impl Follower for RbacIndex {
         }
     }
 
-    fn replace(&self, objects: &[FollowedChange], _: Revision) {
+    fn replace(&self, objects: &[ObservedChange], _: Revision) {
         let mut policy = Policy::default();
         for update in objects.iter().filter_map(Update::read) {
             policy.apply(update);
@@ -163,7 +163,7 @@ enum Object {
 }
 
 impl<'a> Update<'a> {
-    fn read(change: &'a FollowedChange) -> Option<Self> {
+    fn read(change: &'a ObservedChange) -> Option<Self> {
         static FIELDS: LazyLock<Projection> = LazyLock::new(|| Projection::new(["rules", "roleRef", "subjects"]));
         let (namespace, name) = if change.segment.contains("/cluster") {
             (CLUSTER, change.path.as_str())

@@ -17,7 +17,7 @@ use trireme_kinds::registry::{Resource, Scope};
 use trireme_storage::model::Revision;
 
 use super::{
-    CacheEvent, CachedObject, Filter, ObjectMap, Snapshot, bucket::Bucket, by_node::PathsByNode, index::WatcherIndex,
+    CachedObject, Filter, ObjectChange, ObjectMap, Snapshot, bucket::Bucket, by_node::PathsByNode, index::WatcherIndex,
     node_changes::NodeChanges, object::ObjectReader, pinned_snapshots::PinnedSnapshots,
 };
 
@@ -46,7 +46,7 @@ struct CacheContents {
     /// The revision of the newest change in `objects`.
     revision: Revision,
     /// The recent events, oldest first: all with a revision above `ring_floor`.
-    ring: VecDeque<Arc<CacheEvent>>,
+    ring: VecDeque<Arc<ObjectChange>>,
     ring_floor: Revision,
     /// The size of all events in `ring`.
     ring_bytes: usize,
@@ -149,7 +149,7 @@ impl ResourceCache {
         &self.reader.resource
     }
 
-    /// `core/pods`
+    /// The group and the resource as they appear in storage keys, such as `core/pods`.
     pub fn segment(&self) -> &str {
         &self.reader.storage.segment
     }
@@ -227,7 +227,7 @@ impl ResourceCache {
                 continue;
             }
             state.replaced_bytes += previous.as_deref().map_or(0, size_bytes);
-            let event = Arc::new(CacheEvent::new(revision, current, previous));
+            let event = Arc::new(ObjectChange::new(revision, current, previous));
             state.ring_bytes += event.size_bytes();
             state.node_changes.on_new_event(&event);
             events.push(event);

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 use trireme_storage::model::Revision;
 
-use super::{CacheContents, CacheEvent, NodeChanges, ResourceCache};
+use super::{CacheContents, NodeChanges, ObjectChange, ResourceCache};
 
 /// Roughly how much memory the recent events of one resource may need.
 pub const RING_LIMIT_BYTES: usize = 64 * 1024 * 1024;
@@ -40,7 +40,7 @@ impl CacheContents {
         loop {
             let is_too_large = self.ring.len() > capacity || self.ring_bytes > limit_bytes;
             let newest = self.ring.back().map(|event| event.revision);
-            let must_go = |oldest: &mut Arc<CacheEvent>| {
+            let must_go = |oldest: &mut Arc<ObjectChange>| {
                 oldest.revision <= self.ring_floor || is_too_large && Some(oldest.revision) < newest
             };
             let Some(dropped) = self.ring.pop_front_if(must_go) else { return };
@@ -102,7 +102,7 @@ impl ResourceCache {
     }
 
     /// Adds all events after `after` up to `floor` in front of the ring, which started after `floor`.
-    pub fn prepend(&self, events: Vec<Arc<CacheEvent>>, after: Revision, floor: Revision) {
+    pub fn prepend(&self, events: Vec<Arc<ObjectChange>>, after: Revision, floor: Revision) {
         let mut state = self.state.lock();
         // The cache may have been rebuilt in the meantime.
         if state.ring_floor != floor {

@@ -101,7 +101,7 @@ fn change_pods(cache: &ResourceCache, revision: u64, changes: impl IntoIterator<
 fn read_changes(watch: &mut Subscription, limit: usize) -> Vec<String> {
     let deliveries = std::iter::from_fn(|| match watch.try_next() {
         TryNext::Delivery(Delivery::Event(event)) => Some(vec![event]),
-        TryNext::Delivery(Delivery::Transaction(events)) => Some(events.into_vec()),
+        TryNext::Delivery(Delivery::SameRevision(events)) => Some(events.into_vec()),
         _ => None,
     });
     deliveries.take(limit).flatten().map(|event| format!("{} {}", event.object().path, event.change.revision)).collect()
@@ -247,7 +247,7 @@ fn the_events_of_one_revision_are_delivered_together() {
     let change = |path: &str| (path.to_owned(), cache.parse(path, br#"{"metadata":{}}"#, Revision(1)));
     cache.apply(Revision(1), vec![change("n/a"), change("n/b")]);
     for mut watch in [live, subscribe()] {
-        assert!(matches!(watch.try_next(), TryNext::Delivery(Delivery::Transaction(events)) if events.len() == 2));
+        assert!(matches!(watch.try_next(), TryNext::Delivery(Delivery::SameRevision(events)) if events.len() == 2));
         assert!(matches!(watch.try_next(), TryNext::Empty));
     }
 }

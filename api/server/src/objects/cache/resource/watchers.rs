@@ -9,16 +9,16 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use trireme_storage::model::Revision;
 
-use super::{Bucket, CacheContents, CacheEvent, Filter, ResourceCache, Snapshot, SubscribeError};
+use super::{Bucket, CacheContents, Filter, ObjectChange, ResourceCache, Snapshot, SubscribeError};
 use crate::objects::cache::{
     Delivery, Subscription,
     watcher::{Position, TooSlow, Watcher, WatcherEnd},
 };
 
 impl CacheContents {
-    /// The revisions in which a watch that resumes may have missed events. A whole zone of nodes may resume at once, and their watches
-    /// must not each search the ring.
-    fn missed(&self, bucket: &Bucket, after: Revision) -> Result<Option<RangeInclusive<Revision>>, SubscribeError> {
+    /// The revisions whose events a resuming watch must replay from the ring. The range is as narrow as is cheap to know, because a
+    /// whole zone of nodes may resume at once, and their watches must not each search the ring.
+    fn revisions_to_replay(&self, bucket: &Bucket, after: Revision) -> Result<Option<RangeInclusive<Revision>>, SubscribeError> {
         let last = match bucket {
             Bucket::Node(node) if self.node_changes.is_complete(node, after) => return Ok(self.node_changes.after(node, after)),
             _ if after < self.ring_floor => return Err(SubscribeError::TooOld { requested: after, oldest: self.ring_floor }),
@@ -29,10 +29,10 @@ impl CacheContents {
     }
 
     /// Wakes the watchers that select any event of a new revision. Returns how many were disconnected as too slow.
-    pub(super) fn notify_watchers(&mut self, events: &[Arc<CacheEvent>], revision: Revision) -> u64 {
+    pub(super) fn notify_watchers(&mut self, events: &[Arc<ObjectChange>], revision: Revision) -> u64 {
         let mut disconnected = 0;
         self.watchers.for_each_candidate(events, |watcher| {
-            let is_selected = events.iter().any(|event| event.kind_for(&watcher.filter).is_some());
+            let is_selected = events.iter().any(|event| event.event_type_for(&watcher.filter).is_some());
             let is_too_slow = is_selected && watcher.add_unread(revision, self.ring_floor).is_err();
             disconnected += u64::from(is_too_slow);
             !is_too_slow
@@ -57,8 +57,8 @@ impl ResourceCache {
     /// When the ring no longer has all events since then.
     pub fn subscribe(self: &Arc<Self>, filter: Filter, after: Revision) -> Result<Subscription, SubscribeError> {
         let mut state = self.state.lock();
-        let missed = state.missed(&self.bucket(&filter), after)?;
-        Ok(self.register(&mut state, filter, missed))
+        let unread = state.revisions_to_replay(&self.bucket(&filter), after)?;
+        Ok(self.register(&mut state, filter, unread))
     }
 
     /// The current objects (at least those that the filter selects), and a watch of all later changes.

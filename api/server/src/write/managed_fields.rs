@@ -14,7 +14,7 @@ use crate::write::Write;
 
 impl Write<'_> {
     /// Sets the managed fields of an object that is not applied.
-    pub async fn record_owners(&self, part: Part, live: Option<&Value>, new: &mut Value) -> Result<(), Status> {
+    pub async fn update_managed_fields(&self, part: Part, live: Option<&Value>, new: &mut Value) -> Result<(), Status> {
         if self.converter().is_none() {
             self.field_manager(part).update(live, new);
             return Ok(());
@@ -27,7 +27,7 @@ impl Write<'_> {
         match self.with_field_manager(part, update).await {
             Ok(recorded) => *new = recorded,
             Err(busy) if busy.reason == Reason::TooManyRequests => return Err(busy),
-            // As in Kubernetes, the write goes on with the owners from before.
+            // As in Kubernetes, the write goes on with the previous managed fields.
             Err(_) => new.copy_from(live.unwrap_or_default(), MANAGED_FIELDS),
         }
         Ok(())

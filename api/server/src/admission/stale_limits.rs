@@ -18,7 +18,7 @@ use super::plugin::{Draft, Plugin, WriteRequest};
 use crate::objects::{keys, target::TransactionExtras};
 
 /// Must run before the plug-ins that read the limits.
-pub struct LimitsFence;
+pub struct StaleLimitsGuard;
 
 fn marker_key(namespace: &str) -> String {
     format!("{}markers/limits/{namespace}", keys::ROOT)
@@ -31,13 +31,15 @@ pub fn can_raise_usage(resource: &Resource, draft: &Draft<'_>) -> bool {
 }
 
 #[async_trait]
-impl Plugin for LimitsFence {
+impl Plugin for StaleLimitsGuard {
     fn handles(&self, resource: &Resource) -> bool {
         resource.scope == Scope::Namespaced || resource.is(BuiltIn::Namespaces)
     }
 
     async fn mutate(&self, WriteRequest { objects, target, .. }: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
-        if let Some(namespace) = target.namespace.as_deref().filter(|_| can_raise_usage(&target.resource, draft)) {
+        if let Some(namespace) = target.namespace.as_deref()
+            && can_raise_usage(&target.resource, draft)
+        {
             let first_unseen = Compare::mod_revision(marker_key(namespace), objects.caches().applied().next());
             draft.extras.compares.push(Compare { order: CompareOrder::Less, ..first_unseen });
         }
