@@ -56,8 +56,15 @@ mod write;
 
 pub use access::{
     audit::{AuditLogSettings, Auditor},
-    authentication::{oidc::AuthenticationFile, token_file::TokenFile},
-    service_account::{claims::LEGACY_ISSUER, config::ServiceAccountConfig, signing_key::SigningKey},
+    authentication::{
+        oidc::{AuthenticationConfigError, AuthenticationFile},
+        token_file::{InvalidTokenLine, TokenFile},
+    },
+    service_account::{
+        claims::LEGACY_ISSUER,
+        config::ServiceAccountConfig,
+        signing_key::{SigningKey, SigningKeyError},
+    },
 };
 pub use admission::{
     ingress_warnings::IngressReview,

@@ -1,6 +1,8 @@
 //! Files with policies and keys, which can change while the server runs. After a change with an error, the old content stays in force.
 
 use std::{
+    fmt::Display,
+    io,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -11,7 +13,6 @@ use prometheus_client::{
     metrics::{family::Family, gauge::Gauge},
     registry::Registry,
 };
-use serde::de::DeserializeOwned;
 use trireme_text::yaml;
 
 use crate::limits::work_pool::run_blocking;
@@ -19,10 +20,22 @@ use crate::limits::work_pool::run_blocking;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
-#[error("{}: {why}", path.display())]
+#[error("{}: {problem}", path.display())]
 pub struct FileError {
     pub(crate) path: PathBuf,
-    pub(crate) why: String,
+    pub(crate) problem: FileProblem,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum FileProblem {
+    #[error("cannot read the file: {0}; check its path and permissions")]
+    Unreadable(io::Error),
+    /// The operating system has reported no error, but the file is not acceptable as text.
+    #[error("{0}")]
+    NotText(io::Error),
+    /// The message of the file's parser, with the line of the mistake if that is known.
+    #[error("{0}")]
+    Invalid(String),
 }
 
 /// The last valid content of a file. Clones share it.
@@ -46,11 +59,18 @@ impl<T> WatchedFile<T> {
     }
 }
 
-type Replace = Box<dyn FnMut(&str) -> Result<(), String> + Send>;
+type Replace = Box<dyn FnMut(&str) -> Result<(), FileProblem> + Send>;
 
-struct Entry {
+/// What the last attempt to read a file has found. A file is parsed and logged again only when this changes.
+#[derive(PartialEq)]
+enum LastRead {
+    Text(String),
+    Failure(String),
+}
+
+struct FileEntry {
     path: PathBuf,
-    last_read: Result<String, String>,
+    last_read: LastRead,
     replace: Replace,
     is_invalid: bool,
     /// Shared by the entries of one file.
@@ -60,7 +80,7 @@ struct Entry {
 /// All watched files of a server. Clones share them.
 #[derive(Clone, Default)]
 pub struct WatchedFiles {
-    entries: Arc<Mutex<Vec<Entry>>>,
+    entries: Arc<Mutex<Vec<FileEntry>>>,
     invalid: Family<[(&'static str, String); 1], Gauge>,
 }
 
@@ -69,19 +89,20 @@ impl WatchedFiles {
     ///
     /// # Errors
     /// When the file cannot be read or parsed.
-    pub fn load<T: Send + Sync + 'static>(
+    pub fn load<T: Send + Sync + 'static, E: Display>(
         &self,
         path: &Path,
-        mut parse: impl FnMut(&str) -> Result<T, String> + Send + 'static,
+        mut parse: impl FnMut(&str) -> Result<T, E> + Send + 'static,
     ) -> Result<WatchedFile<T>, FileError> {
-        let mut parse = move |text: &str| parse(text).map_err(|why| yaml::with_line(text, why));
-        let failed = |why| FileError { path: path.to_owned(), why };
+        let mut parse =
+            move |text: &str| parse(text).map_err(|error| FileProblem::Invalid(yaml::with_line(text, error.to_string())));
+        let failed = |problem| FileError { path: path.to_owned(), problem };
         let text = read(path).map_err(failed)?;
         let file = WatchedFile::fixed(parse(&text).map_err(failed)?);
         let shared = file.0.clone();
-        self.entries.lock().push(Entry {
+        self.entries.lock().push(FileEntry {
             path: path.to_owned(),
-            last_read: Ok(text),
+            last_read: LastRead::Text(text),
             replace: Box::new(move |text| parse(text).map(|content| *shared.write() = Arc::new(content))),
             is_invalid: false,
             gauge: self.invalid.get_or_create(&[("file", path.display().to_string())]).clone(),
@@ -94,16 +115,23 @@ impl WatchedFiles {
         let mut entries = self.entries.lock();
         for entry in entries.iter_mut() {
             let text = read(&entry.path);
-            if text == entry.last_read {
+            let this_read = match &text {
+                Ok(text) => LastRead::Text(text.clone()),
+                Err(problem) => LastRead::Failure(problem.to_string()),
+            };
+            if this_read == entry.last_read {
                 continue;
             }
-            let replaced = text.as_deref().map_err(String::clone).and_then(&mut entry.replace);
-            entry.last_read = text;
+            let replaced = text.and_then(|text| (entry.replace)(&text));
+            entry.last_read = this_read;
             entry.is_invalid = replaced.is_err();
             let file = entry.path.display();
             match replaced {
                 Ok(()) => tracing::info!(%file, "reloaded a file"),
-                Err(error) => tracing::error!(%file, error, "failed to reload a file; its previous content stays in effect"),
+                Err(problem) => {
+                    let error = problem.to_string();
+                    tracing::error!(%file, error, "failed to reload a file; its previous content stays in effect");
+                }
             }
         }
         for entry in entries.iter() {
@@ -125,14 +153,9 @@ impl WatchedFiles {
     }
 }
 
-pub fn read(path: &Path) -> Result<String, String> {
+pub fn read(path: &Path) -> Result<String, FileProblem> {
     trireme_text::read_file(path).map_err(|error| match error.raw_os_error() {
-        Some(_) => format!("cannot read the file: {error}; check its path and permissions"),
-        None => error.to_string(),
+        Some(_) => FileProblem::Unreadable(error),
+        None => FileProblem::NotText(error),
     })
-}
-
-/// Parses YAML or JSON. The errors quote no values.
-pub fn parse_yaml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
-    yaml::from_str(text).map_err(|error| error.to_string())
 }

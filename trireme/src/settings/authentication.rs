@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Error, Result};
+use anyhow::{Context, Result, bail};
 use clap::Args;
 use jiff::SignedDuration;
 use serde::Serialize;
@@ -133,14 +133,14 @@ impl OidcSettings {
         let mut item = self.to_item(url)?;
         let algorithms =
             if self.oidc_signing_algs.is_empty() { vec!["RS256".to_owned()] } else { self.oidc_signing_algs.clone() };
-        let without_file = AuthenticationFile::of_issuer(item.clone(), &algorithms).map_err(Error::msg)?;
+        let without_file = AuthenticationFile::of_issuer(item.clone(), &algorithms)?;
         let Some(path) = &self.oidc_ca_file else { return Ok(Some(WatchedFile::fixed(without_file))) };
         let trusting = move |ca: &str| {
             if ca.is_empty() {
-                return Err("the file is empty".to_owned());
+                bail!("the file is empty");
             }
             item["issuer"]["certificateAuthority"] = ca.into();
-            AuthenticationFile::of_issuer(item.clone(), &algorithms)
+            Ok(AuthenticationFile::of_issuer(item.clone(), &algorithms)?)
         };
         Ok(Some(files.load(path, trusting)?))
     }

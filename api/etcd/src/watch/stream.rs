@@ -117,8 +117,8 @@ impl WatchStream {
         let created = WatchResponse { header: self.server.header_at(now), created: true, ..WatchResponse::default() };
         let (id, spec) = match self.plan(&request, now) {
             Ok(planned) => planned,
-            Err(reason) => {
-                let cancel_reason = reason;
+            Err(refusal) => {
+                let cancel_reason = refusal.to_string();
                 return self.send(WatchResponse { watch_id: NO_WATCHER, canceled: true, cancel_reason, ..created }).await;
             }
         };
@@ -145,12 +145,10 @@ impl WatchStream {
         Ok(())
     }
 
-    /// The watcher that is asked for, and its id; or why there can be none, in etcd's words.
-    fn plan(&mut self, request: &WatchCreateRequest, now: Revision) -> Result<(i64, WatcherSpec), String> {
-        let range = watched(request).ok_or("mvcc: watcher range is empty")?;
-        // In the words of grpc-go: clients match on them.
-        let denied = |error: EtcdError| format!("rpc error: code = {:?} desc = {error}", error.code());
-        self.caller.check_keys(&range).map_err(denied)?;
+    /// The id and the description of the watcher that a request asks for.
+    fn plan(&mut self, request: &WatchCreateRequest, now: Revision) -> Result<(i64, WatcherSpec), WatchRefusal> {
+        let range = watched(request).ok_or(WatchRefusal::EmptyRange)?;
+        self.caller.check_keys(&range).map_err(|error| WatchRefusal::Denied { error })?;
         let is_taken = |id: &i64| self.watchers.get(id).is_some_and(|watcher| !watcher.task.is_finished());
         let id = match request.watch_id {
             0 => {
@@ -158,7 +156,7 @@ impl WatchStream {
                 self.next_id = free.saturating_add(1);
                 free
             }
-            id if is_taken(&id) => return Err("mvcc: duplicate watch ID provided on the WatchStream".to_owned()),
+            id if is_taken(&id) => return Err(WatchRefusal::DuplicateId),
             id => id,
         };
         let has = |filter: FilterType| request.filters.contains(&filter.into());
@@ -234,4 +232,15 @@ fn watched(request: &WatchCreateRequest) -> Option<KeyRange> {
         KeyRange::Span { start, end } if !end.is_empty() && start >= end => None,
         _ => Some(range),
     }
+}
+
+/// Why a watcher is not created. Clients match on the messages, so they are worded as in etcd and grpc-go.
+#[derive(Debug, thiserror::Error)]
+enum WatchRefusal {
+    #[error("mvcc: watcher range is empty")]
+    EmptyRange,
+    #[error("rpc error: code = {:?} desc = {error}", .error.code())]
+    Denied { error: EtcdError },
+    #[error("mvcc: duplicate watch ID provided on the WatchStream")]
+    DuplicateId,
 }

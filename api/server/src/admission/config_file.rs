@@ -8,9 +8,10 @@ use serde::{
 };
 use trireme_text::yaml::{self, Node};
 
-use crate::watched_file::{FileError, WatchedFile, WatchedFiles, parse_yaml, read};
+use super::config_error::PluginConfigError;
+use crate::watched_file::{FileError, WatchedFile, WatchedFiles, read};
 
-const PLUGINS: [&str; 6] =
+pub(super) const PLUGINS: [&str; 6] =
     ["EventRateLimit", "ImagePolicyWebhook", "PodNodeSelector", "PodSecurity", "PodTolerationRestriction", "ResourceQuota"];
 
 #[derive(Deserialize)]
@@ -42,29 +43,31 @@ pub fn load_plugin<F: DeserializeOwned + 'static, T: Default + Send + Sync + 'st
     files: &WatchedFiles,
     path: &Path,
     plugin: &'static str,
-    build: impl Fn(F) -> Result<T, String> + Send + Sync + 'static,
+    build: impl Fn(F) -> Result<T, PluginConfigError> + Send + Sync + 'static,
 ) -> Result<WatchedFile<T>, FileError> {
-    if let Ok(Source::File(own)) = read(path).and_then(|text| find_source(&text, plugin)) {
-        return files.load(&path.parent().unwrap_or(path).join(own), move |text| build(parse_yaml(text)?));
+    if let Ok(text) = read(path)
+        && let Ok(Source::File(own)) = find_source(&text, plugin)
+    {
+        return files.load(&path.parent().unwrap_or(path).join(own), move |text| build(yaml::from_str(text)?));
     }
     files.load(path, move |text| match find_source(text, plugin)? {
         Source::Inline(node) => {
-            let settings = F::deserialize(&node).map_err(|error| error.to_string())?;
-            build(settings).map_err(|why| format!("line {}: {why}", node.line))
+            let settings = F::deserialize(&node)?;
+            build(settings).map_err(|error| PluginConfigError::Inline { line: node.line, error: Box::new(error) })
         }
-        Source::File(_) => Err("restart the master to change from `configuration` to `path`".to_owned()),
+        Source::File(_) => Err(PluginConfigError::MovedToOwnFile),
         Source::Nowhere => Ok(T::default()),
     })
 }
 
-fn find_source(text: &str, plugin: &str) -> Result<Source, String> {
-    let root = yaml::parse_file(text).map_err(|error| error.to_string())?;
-    let file = AdmissionFile::deserialize(&root).map_err(|error| error.to_string())?;
+fn find_source(text: &str, plugin: &'static str) -> Result<Source, PluginConfigError> {
+    let root = yaml::parse_file(text)?;
+    let file = AdmissionFile::deserialize(&root)?;
     check_type([&file.api_version, &file.kind], ["apiserver.config.k8s.io/v1", "AdmissionConfiguration"])?;
     let mut source = None;
     for (position, entry) in file.plugins.into_iter().enumerate() {
         if !PLUGINS.contains(&entry.name.as_str()) {
-            return Err(format!("plugins[{position}]: only {} have settings; remove {:?}", PLUGINS.join(", "), entry.name));
+            return Err(PluginConfigError::UnknownPlugin { position, name: entry.name });
         }
         if entry.name != plugin {
             continue;
@@ -72,14 +75,14 @@ fn find_source(text: &str, plugin: &str) -> Result<Source, String> {
         let inline = entry.configuration.and_then(|_| root.field("plugins")?.item(position)?.field("configuration"));
         let found = inline.cloned().map(Source::Inline).or(entry.path.map(Source::File)).unwrap_or(Source::Nowhere);
         if source.replace(found).is_some() {
-            return Err(format!("plugins[{position}]: {plugin} is listed twice; keep one entry"));
+            return Err(PluginConfigError::RepeatedPlugin { position, plugin });
         }
     }
     Ok(source.unwrap_or(Source::Nowhere))
 }
 
-/// The alpha and beta versions have the same fields.
-pub fn check_type(given: [&str; 2], [api_version, kind]: [&str; 2]) -> Result<(), String> {
+/// Checks the `apiVersion` and `kind` of a file. The alpha and beta versions are accepted too, because they have the same fields.
+pub fn check_type(given: [&str; 2], [api_version, kind]: [&'static str; 2]) -> Result<(), PluginConfigError> {
     let is_expected = given[1] == kind && matches!(given[0].strip_prefix(api_version), Some("" | "alpha1" | "beta1"));
-    if is_expected { Ok(()) } else { Err(format!("expected `apiVersion: {api_version}` and `kind: {kind}`")) }
+    if is_expected { Ok(()) } else { Err(PluginConfigError::WrongType { api_version, kind }) }
 }

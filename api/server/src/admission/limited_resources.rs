@@ -7,7 +7,10 @@ use serde_json::Value;
 use trireme_kinds::builtin::quota::accounting::Charge;
 use trireme_schema::json::Json;
 
-use super::config_file::{check_type, load_plugin};
+use super::{
+    config_error::PluginConfigError,
+    config_file::{check_type, load_plugin},
+};
 use crate::watched_file::{FileError, WatchedFile, WatchedFiles};
 
 #[derive(Default)]
@@ -47,6 +50,28 @@ struct ScopeRule {
 const POD_SCOPES: [&str; 6] =
     ["PriorityClass", "BestEffort", "NotBestEffort", "Terminating", "NotTerminating", "CrossNamespacePodAffinity"];
 
+/// A mistake in one item of `limitedResources`.
+#[derive(Debug, thiserror::Error)]
+pub enum LimitedRuleError {
+    #[error("set matchContains or matchScopes")]
+    MatchesNothing,
+    #[error("there is no scope {scope:?}")]
+    UnknownScope { scope: String },
+    #[error("the scope {scope} needs `resource: {resource}`")]
+    ScopeOfOtherResource { scope: String, resource: &'static str },
+    #[error("the operator must be In or NotIn with values, or Exists or DoesNotExist without")]
+    Operator,
+}
+
+/// What a write uses although no quota covers it.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NotCovered {
+    #[error("insufficient quota to consume: {}", .0.join(","))]
+    Amounts(Vec<String>),
+    #[error("insufficient quota to match these scopes: [{}]", .0.join(" "))]
+    Scopes(Vec<String>),
+}
+
 impl LimitedResources {
     /// Reads them from an AdmissionConfiguration.
     ///
@@ -56,12 +81,12 @@ impl LimitedResources {
         load_plugin(files, path, "ResourceQuota", Self::new)
     }
 
-    fn new(file: PluginFile) -> Result<Self, String> {
+    fn new(file: PluginFile) -> Result<Self, PluginConfigError> {
         let given = [file.api_version.as_str(), &file.kind];
         check_type(given, ["resourcequota.admission.k8s.io/v1", "Configuration"])
             .or_else(|_| check_type(given, ["apiserver.config.k8s.io/v1", "ResourceQuotaConfiguration"]))?;
         for (position, limited) in file.limited_resources.iter().enumerate() {
-            limited.check().map_err(|why| format!("limitedResources[{position}]: {why}"))?;
+            limited.check().map_err(|error| PluginConfigError::LimitedResource { position, error })?;
         }
         Ok(Self(file.limited_resources))
     }
@@ -71,7 +96,7 @@ impl LimitedResources {
     }
 
     /// Refuses a write that uses something limited, unless one of `quotas` covers it. An error is the reason for a 403.
-    pub(crate) fn check_covered(&self, charge: &Charge<'_>, quotas: &[Value]) -> Result<(), String> {
+    pub(crate) fn check_covered(&self, charge: &Charge<'_>, quotas: &[Value]) -> Result<(), NotCovered> {
         let rules = || self.0.iter().filter(|limited| limited.is_for(charge.resource));
         let scopes = &charge.new.scopes;
         let is_limited = |name: &str| rules().flat_map(|limited| &limited.match_contains).any(|part| name.contains(part));
@@ -79,7 +104,7 @@ impl LimitedResources {
         let used = charge.new.amounts.iter().filter(|(_, amount)| amount.sign() > 0).map(|(name, _)| name.as_str());
         let uncovered: BTreeSet<&str> = used.filter(|name| is_limited(name) && !has_quota(name)).collect();
         if !uncovered.is_empty() {
-            return Err(format!("insufficient quota to consume: {}", Vec::from_iter(uncovered).join(",")));
+            return Err(NotCovered::Amounts(uncovered.into_iter().map(str::to_owned).collect()));
         }
         let mut uncovered = Vec::new();
         for ScopeRule { scope_name, operator, values } in rules().flat_map(|limited| &limited.match_scopes) {
@@ -89,11 +114,7 @@ impl LimitedResources {
                 uncovered.push(format!("{{{scope_name} {operator} [{}]}}", values.join(" ")));
             }
         }
-        if uncovered.is_empty() {
-            Ok(())
-        } else {
-            Err(format!("insufficient quota to match these scopes: [{}]", uncovered.join(" ")))
-        }
+        if uncovered.is_empty() { Ok(()) } else { Err(NotCovered::Scopes(uncovered)) }
     }
 }
 
@@ -103,21 +124,21 @@ impl Limited {
     }
 
     /// A misspelt rule would limit nothing.
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), LimitedRuleError> {
         if self.match_contains.is_empty() && self.match_scopes.is_empty() {
-            return Err("set matchContains or matchScopes".to_owned());
+            return Err(LimitedRuleError::MatchesNothing);
         }
         for ScopeRule { scope_name, operator, values } in &self.match_scopes {
             let resource = match scope_name.as_str() {
                 "VolumeAttributesClass" => "persistentvolumeclaims",
                 name if POD_SCOPES.contains(&name) => "pods",
-                _ => return Err(format!("there is no scope {scope_name:?}")),
+                _ => return Err(LimitedRuleError::UnknownScope { scope: scope_name.clone() }),
             };
             if !self.is_for(resource) {
-                return Err(format!("the scope {scope_name} needs `resource: {resource}`"));
+                return Err(LimitedRuleError::ScopeOfOtherResource { scope: scope_name.clone(), resource });
             }
             if !matches!((operator.as_str(), values.is_empty()), ("In" | "NotIn", false) | ("Exists" | "DoesNotExist", true)) {
-                return Err("the operator must be In or NotIn with values, or Exists or DoesNotExist without".to_owned());
+                return Err(LimitedRuleError::Operator);
             }
         }
         Ok(())

@@ -3,6 +3,7 @@
 mod certificate_signers;
 mod certificate_subject;
 mod claim_resize;
+mod config_error;
 pub mod config_file;
 mod crd;
 mod crd_limit;

@@ -85,7 +85,7 @@ impl Plugin for ResourceQuota {
         let charge = Charge { resource: &resource, object: &draft.object, new, old };
         if limited.concern(&resource) && charge.raises_usage() {
             let quotas: Vec<Value> = quotas.iter().map(|cached| cached.value()).collect();
-            limited.check_covered(&charge, &quotas).map_err(|why| target.forbidden(&why))?;
+            limited.check_covered(&charge, &quotas).map_err(|error| target.forbidden(&error.to_string()))?;
         }
         // The caches may still have a deleted quota whose name is now used again.
         for cached in quotas.iter().filter(|cached| resource != "resourcequotas" || cached.name() != target.name) {

@@ -26,7 +26,7 @@ impl Plugin for RuntimeClass {
         if class.has("overhead.podFixed") {
             pod.set_default("spec.overhead", class.at("overhead.podFixed").clone());
         }
-        add_placement(pod, &class["scheduling"]).map_err(|why| write.target.forbidden(&why))
+        add_placement(write, pod, &class["scheduling"])
     }
 
     async fn validate(
@@ -55,12 +55,12 @@ fn class_of(write: &WriteRequest<'_>, pod: &Value) -> Result<Value, Status> {
     class.ok_or_else(|| write.target.forbidden(&format!("pod rejected: RuntimeClass {name:?} not found")))
 }
 
-fn add_placement(pod: &mut Value, scheduling: &Value) -> Result<(), String> {
+fn add_placement(write: &WriteRequest<'_>, pod: &mut Value, scheduling: &Value) -> Result<(), Status> {
     for (key, wanted) in scheduling["nodeSelector"].entries().map(|(key, wanted)| (key, wanted.text())) {
         if let Some(own) = pod.at("spec.nodeSelector")[key].as_str().filter(|own| *own != wanted) {
-            return Err(format!(
-                "conflict: runtimeClass.scheduling.nodeSelector[{key}] = {wanted}; pod.spec.nodeSelector[{key}] = {own}"
-            ));
+            let why =
+                format!("conflict: runtimeClass.scheduling.nodeSelector[{key}] = {wanted}; pod.spec.nodeSelector[{key}] = {own}");
+            return Err(write.target.forbidden(&why));
         }
         pod.set_entry("spec.nodeSelector", key, wanted);
     }

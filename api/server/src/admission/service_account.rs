@@ -25,6 +25,18 @@ const ENFORCE_MOUNTABLE: &str = "kubernetes.io/enforce-mountable-secrets";
 
 pub struct ServiceAccount;
 
+/// Why a pod is forbidden.
+#[derive(Debug, thiserror::Error)]
+enum AccountRefusal {
+    #[error("error looking up service account {path}: serviceaccount \"{name}\" not found")]
+    NoAccount { path: String, name: String },
+    #[error("a mirror pod may not {action}")]
+    MirrorPod { action: &'static str },
+    /// `usage` describes where the pod names the Secret.
+    #[error("{usage} is not allowed because service account {account} does not reference that {kind}")]
+    NotMountable { usage: String, account: String, kind: &'static str },
+}
+
 #[async_trait]
 impl Plugin for ServiceAccount {
     fn handles(&self, resource: &Resource) -> bool {
@@ -38,11 +50,11 @@ impl Plugin for ServiceAccount {
             (Some(old), Part::EphemeralContainers) if !references::is_mirror(old) => admit_ephemeral(write, draft, old),
             _ => Ok(()),
         };
-        admitted.map_err(|why| Status::forbidden(&write.target.resource, &write.target.name, &why))
+        admitted.map_err(|refusal| Status::forbidden(&write.target.resource, &write.target.name, &refusal.to_string()))
     }
 }
 
-fn admit_new(write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), String> {
+fn admit_new(write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), AccountRefusal> {
     draft.object.set_if_zero("spec.serviceAccountName", DEFAULT_ACCOUNT);
     let name = draft.object.at("spec.serviceAccountName").text().to_owned();
     let account = read_account(write, draft, &name)?;
@@ -54,14 +66,15 @@ fn admit_new(write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), Stri
     if spec["imagePullSecrets"].items().is_empty() {
         spec.copy_from(&account, "imagePullSecrets");
     }
-    MountableSecrets::of(&account).map_or(Ok(()), |mountable| mountable.check_pod(spec))
+    MountableSecrets::for_account(&account).map_or(Ok(()), |mountable| mountable.check_pod(spec))
 }
 
 /// The account comes from the stored pod, because this subresource ignores what the client says about it.
-fn admit_ephemeral(write: &WriteRequest<'_>, draft: &mut Draft<'_>, old: &Value) -> Result<(), String> {
+fn admit_ephemeral(write: &WriteRequest<'_>, draft: &mut Draft<'_>, old: &Value) -> Result<(), AccountRefusal> {
     let account = read_account(write, draft, old.at("spec.serviceAccountName").text())?;
     let containers = draft.object.at("spec.ephemeralContainers");
-    MountableSecrets::of(&account).map_or(Ok(()), |mountable| mountable.check_containers("ephemeral container", containers))
+    MountableSecrets::for_account(&account)
+        .map_or(Ok(()), |mountable| mountable.check_containers("ephemeral container", containers))
 }
 
 /// The write then succeeds only if the account is still as the cache has it.
@@ -69,7 +82,7 @@ fn read_account(
     WriteRequest { objects, target, .. }: &WriteRequest<'_>,
     draft: &mut Draft<'_>,
     name: &str,
-) -> Result<Value, String> {
+) -> Result<Value, AccountRefusal> {
     let Some(accounts) = objects.resource(BuiltIn::ServiceAccounts) else { return Ok(Value::Null) };
     let path = keys::object_path(target.namespace.as_deref(), name);
     let account = objects.cached(BuiltIn::ServiceAccounts, &path);
@@ -79,12 +92,12 @@ fn read_account(
         Some(account) => Ok(account.value()),
         // A controller creates the default account, and may not have done so yet.
         None if name == DEFAULT_ACCOUNT => Ok(Value::Null),
-        None => Err(format!("error looking up service account {path}: serviceaccount \"{name}\" not found")),
+        None => Err(AccountRefusal::NoAccount { path, name: name.to_owned() }),
     }
 }
 
 /// A node creates mirror pods, so they must not lead to any credentials.
-fn check_mirror(spec: &Value) -> Result<(), String> {
+fn check_mirror(spec: &Value) -> Result<(), AccountRefusal> {
     let mut sources = spec["volumes"].items().iter().flat_map(|volume| volume.at("projected.sources").items());
     let forbidden = if !spec["serviceAccountName"].is_zero() {
         "reference service accounts"
@@ -95,7 +108,7 @@ fn check_mirror(spec: &Value) -> Result<(), String> {
     } else {
         return Ok(());
     };
-    Err(format!("a mirror pod may not {forbidden}"))
+    Err(AccountRefusal::MirrorPod { action: forbidden })
 }
 
 fn mount_token(objects: &Objects, spec: &mut Value) {
@@ -139,13 +152,13 @@ struct MountableSecrets<'a> {
 
 impl<'a> MountableSecrets<'a> {
     /// `None` if the account allows all Secrets.
-    fn of(account: &'a Value) -> Option<Self> {
+    fn for_account(account: &'a Value) -> Option<Self> {
         let setting = account.at("metadata.annotations")[ENFORCE_MOUNTABLE].text();
         matches!(setting, "1" | "t" | "T" | "true" | "True" | "TRUE")
             .then(|| Self { account, names: names(&account["secrets"]).collect() })
     }
 
-    fn check_pod(&self, spec: &Value) -> Result<(), String> {
+    fn check_pod(&self, spec: &Value) -> Result<(), AccountRefusal> {
         for source in spec["volumes"].items().iter().filter_map(|volume| volume.get("secret")) {
             self.check(&source["secretName"], format_args!("volume with"))?;
         }
@@ -153,12 +166,12 @@ impl<'a> MountableSecrets<'a> {
         self.check_containers("container", &spec["containers"])?;
         let allowed: HashSet<&str> = names(&self.account["imagePullSecrets"]).collect();
         match names(&spec["imagePullSecrets"]).enumerate().find(|(_, name)| !allowed.contains(name)) {
-            Some((index, name)) => Err(self.refusal(&format!("imagePullSecrets[{index}].name=\"{name}\""), "imagePullSecret")),
+            Some((index, name)) => Err(self.refusal(format!("imagePullSecrets[{index}].name=\"{name}\""), "imagePullSecret")),
             None => Ok(()),
         }
     }
 
-    fn check_containers(&self, role: &str, containers: &Value) -> Result<(), String> {
+    fn check_containers(&self, role: &str, containers: &Value) -> Result<(), AccountRefusal> {
         for container in containers.items() {
             let name = container["name"].text();
             for variable in container["env"].items().iter().filter(|variable| variable.has("valueFrom.secretKeyRef")) {
@@ -173,15 +186,14 @@ impl<'a> MountableSecrets<'a> {
         Ok(())
     }
 
-    fn check(&self, secret: &Value, place: std::fmt::Arguments<'_>) -> Result<(), String> {
+    fn check(&self, secret: &Value, usage: std::fmt::Arguments<'_>) -> Result<(), AccountRefusal> {
         match secret.text() {
             name if self.names.contains(name) => Ok(()),
-            name => Err(self.refusal(&format!("{place} secret.secretName=\"{name}\""), "secret")),
+            name => Err(self.refusal(format!("{usage} secret.secretName=\"{name}\""), "secret")),
         }
     }
 
-    fn refusal(&self, what: &str, kind: &str) -> String {
-        let account = self.account.at("metadata.name").text();
-        format!("{what} is not allowed because service account {account} does not reference that {kind}")
+    fn refusal(&self, usage: String, kind: &'static str) -> AccountRefusal {
+        AccountRefusal::NotMountable { usage, account: self.account.at("metadata.name").text().to_owned(), kind }
     }
 }

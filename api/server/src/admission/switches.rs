@@ -29,7 +29,7 @@ impl PluginSwitches {
     pub fn new(enabled: &[String], disabled: &[String]) -> Result<Self, String> {
         let mut on: BTreeSet<&str> = ON_BY_DEFAULT.split(' ').collect();
         for name in enabled {
-            on.insert(known(name).map_err(|why| format!("--enable-admission-plugins: {why}"))?);
+            on.insert(known(name).map_err(|error| format!("--enable-admission-plugins: {error}"))?);
         }
         for name in disabled {
             let why = match known(name) {
@@ -41,7 +41,7 @@ impl PluginSwitches {
                     on.remove(name);
                     continue;
                 }
-                Err(why) => why,
+                Err(unknown) => unknown.to_string(),
             };
             return Err(format!("--disable-admission-plugins: {why}"));
         }
@@ -54,10 +54,18 @@ impl PluginSwitches {
     }
 }
 
-fn known(name: &str) -> Result<&'static str, String> {
-    let all = || OFF_BY_DEFAULT.split(' ').chain(ON_BY_DEFAULT.split(' '));
-    let listed = || Vec::from_iter(BTreeSet::from_iter(all())).join(", ");
-    all().find(|known| *known == name.trim()).ok_or_else(|| format!("there is no plugin `{name}`; the plugins are {}", listed()))
+#[derive(Debug, thiserror::Error)]
+#[error("there is no plugin `{name}`; the plugins are {}", Vec::from_iter(BTreeSet::from_iter(all_plugins())).join(", "))]
+struct UnknownPlugin<'a> {
+    name: &'a str,
+}
+
+fn all_plugins() -> impl Iterator<Item = &'static str> {
+    OFF_BY_DEFAULT.split(' ').chain(ON_BY_DEFAULT.split(' '))
+}
+
+fn known(name: &str) -> Result<&'static str, UnknownPlugin<'_>> {
+    all_plugins().find(|known| *known == name.trim()).ok_or(UnknownPlugin { name })
 }
 
 #[cfg(test)]

@@ -105,7 +105,7 @@ pub fn decode(resource: &Resource, object: &mut Value) -> Result<Vec<String>, St
     resource.behaviour.decode(object).map_err(|why| Status::bad_request(format!("{}: {why}", cannot_be_handled(resource))))
 }
 
-/// In a built-in kind, `managedFields: []` clears the owners just as `[{}]` does. Decoding would drop the empty list.
+/// In a built-in kind, `managedFields: []` clears the managed fields just as `[{}]` does. Decoding would drop the empty list.
 pub fn keep_owner_reset(object_type: &Type, object: &mut Value) {
     if matches!(object_type, Type::Struct(StructRef::BuiltIn(_)))
         && object.at(MANAGED_FIELDS).as_array().is_some_and(Vec::is_empty)
@@ -138,8 +138,19 @@ pub fn field_errors(unknown: &[String], duplicates: &[String]) -> Vec<String> {
     unknown.chain(duplicates).take(PATHS_LIMIT).collect()
 }
 
+/// The unknown and duplicate fields of a request with `fieldValidation=Strict`.
+#[derive(Debug, thiserror::Error)]
+#[error("strict decoding error: {}", .field_errors.join(", "))]
+pub struct StrictDecodingError {
+    pub field_errors: Vec<String>,
+}
+
 /// Adds the messages of [`field_errors`] to the warnings, or returns them as one error, as `fieldValidation` says.
-pub fn warn_or_refuse(errors: Vec<String>, validation: FieldValidation, warnings: &mut Vec<String>) -> Result<(), String> {
+pub fn warn_or_refuse(
+    errors: Vec<String>,
+    validation: FieldValidation,
+    warnings: &mut Vec<String>,
+) -> Result<(), StrictDecodingError> {
     match validation {
         _ if errors.is_empty() => Ok(()),
         FieldValidation::Ignore => Ok(()),
@@ -147,7 +158,7 @@ pub fn warn_or_refuse(errors: Vec<String>, validation: FieldValidation, warnings
             warnings.extend(errors);
             Ok(())
         }
-        FieldValidation::Strict => Err(format!("strict decoding error: {}", errors.join(", "))),
+        FieldValidation::Strict => Err(StrictDecodingError { field_errors: errors }),
     }
 }
 

@@ -86,7 +86,7 @@ fn retry_time(request: &Value, now: Timestamp) -> Timestamp {
     now + SignedDuration::from_secs((age.as_secs() / 2).clamp(1, LONGEST_RETRY_SECONDS))
 }
 
-/// These conditions are never false.
+/// Validation allows these conditions only with the status `True`, so their presence is enough.
 fn waits_for_signer(request: &Value) -> bool {
     let is = |name: &str| request.at("status.conditions").items().iter().any(|condition| condition["type"] == name);
     is("Approved") && !is("Denied") && !is("Failed") && request.at("status.certificate").is_zero()
@@ -94,7 +94,10 @@ fn waits_for_signer(request: &Value) -> bool {
 
 async fn sign(server: &ApiServer, config: &SignerConfig, write: &Write<'_>, request: &Value) -> Result<(), Status> {
     let spec = &request["spec"];
-    let Some(signer) = Signer::named(spec["signerName"].text()).filter(|_| waits_for_signer(request)) else { return Ok(()) };
+    let Some(signer) = Signer::named(spec["signerName"].text()) else { return Ok(()) };
+    if !waits_for_signer(request) {
+        return Ok(());
+    }
     let load = config.load.clone();
     let (ca, mut masters) = run_blocking(move || load()).await.map_err(Status::internal)?;
     add_service_addresses(server, &mut masters);
@@ -126,7 +129,7 @@ fn verify(signer: Signer, request: &Value, usages: &[&str], masters: &Subject) -
     Ok(verified)
 }
 
-/// Adds the address of the `kubernetes` Service, and those of its endpoints.
+/// Adds the address of the `kubernetes` Service, and the addresses of its endpoints.
 fn add_service_addresses(server: &ApiServer, masters: &mut Subject) {
     masters.addresses.extend(server.objects.masters().into_iter().map(|master| master.ip()));
     masters.addresses.push(server.settings.service_cidrs.kubernetes_service());

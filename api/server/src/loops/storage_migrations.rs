@@ -46,7 +46,7 @@ fn has_ended(migration: &Value) -> bool {
     ["Succeeded", "Failed"].iter().any(|name| condition(migration, name)["status"] == "True")
 }
 
-/// `write` is that of the migration itself.
+/// `write` targets the StorageVersionMigration itself.
 async fn run_one(server: &ApiServer, write: &Write<'_>, migration: &Value) -> Result<(), Status> {
     server.objects.catch_up().await?;
     let revision = server.objects.caches().applied().to_string();
@@ -65,7 +65,7 @@ async fn run_one(server: &ApiServer, write: &Write<'_>, migration: &Value) -> Re
     .await?;
     let (result, reason, message) = match migrate(server, write.context, migration.at("spec.resource")).await {
         Ok(()) => ("Succeeded", "StorageVersionMigrationSucceeded", String::new()),
-        Err(why) => ("Failed", "StorageVersionMigrationFailed", why),
+        Err(error) => ("Failed", "StorageVersionMigrationFailed", error.to_string()),
     };
     edit_status(&|stored| {
         set_condition(stored, "Running", ["False", reason, ""], server.objects.now());
@@ -75,20 +75,32 @@ async fn run_one(server: &ApiServer, write: &Write<'_>, migration: &Value) -> Re
     server.objects.catch_up().await
 }
 
-/// The error is the message of the condition `Failed`.
-async fn migrate(server: &ApiServer, context: &RequestContext, wanted: &Value) -> Result<(), String> {
+/// Why a migration has failed. The message goes into its condition `Failed`.
+#[derive(Debug, thiserror::Error)]
+enum MigrationError {
+    #[error("the resource {0} is not served, or is not stored")]
+    UnknownResource(String),
+    #[error("{}", .0.message)]
+    NoCache(Status),
+    #[error("failed to write {path}: {}", .status.message)]
+    WriteObject { path: Arc<str>, status: Status },
+    #[error("failed to update the CRD: {}", .0.message)]
+    UpdateCrd(Status),
+}
+
+/// Writes each object of the resource back unchanged. For a custom resource, it then removes the old versions from the CRD's status.
+async fn migrate(server: &ApiServer, context: &RequestContext, wanted: &Value) -> Result<(), MigrationError> {
     let name = [wanted["resource"].text(), wanted["group"].text()].join(".");
     let name = name.trim_end_matches('.');
     // Before the resource, so that a change of the storage version in between is noticed.
     let crd = server.objects.cached(BuiltIn::CustomResourceDefinitions, name).map(|crd| crd.value());
-    let resource =
-        stored_resource(server, wanted).ok_or_else(|| format!("the resource {name} is not served, or is not stored"))?;
-    let cache = server.objects.refreshed_cache(&resource).await.map_err(|status| status.message)?;
+    let resource = stored_resource(server, wanted).ok_or_else(|| MigrationError::UnknownResource(name.to_owned()))?;
+    let cache = server.objects.refreshed_cache(&resource).await.map_err(MigrationError::NoCache)?;
     for object in cache.snapshot(server.objects.caches().applied()).objects.values() {
         let write = Write::own(&server.writer, context, WriteTarget::of_cached(&resource, object));
         edit_with_retries(&write, Part::Main, &|_| {})
             .await
-            .map_err(|status| format!("failed to write {}: {}", object.path, status.message))?;
+            .map_err(|status| MigrationError::WriteObject { path: object.path.clone(), status })?;
     }
     let (Some(crd), Some(crds)) = (crd, server.objects.resource(BuiltIn::CustomResourceDefinitions)) else {
         return Ok(());
@@ -103,9 +115,7 @@ async fn migrate(server: &ApiServer, context: &RequestContext, wanted: &Value) -
     };
     let write =
         Write::own(&server.writer, context, WriteTarget { resource: crds.clone(), namespace: None, name: name.to_owned() });
-    edit_with_retries(&write, Part::Status, &forget_old_versions)
-        .await
-        .map_err(|status| format!("failed to update the CRD: {}", status.message))
+    edit_with_retries(&write, Part::Status, &forget_old_versions).await.map_err(MigrationError::UpdateCrd)
 }
 
 /// In the version in which it is stored if that is served, because no other one is sure to have all fields.

@@ -18,7 +18,7 @@ use trireme_primitives::{
 use trireme_schema::{json::Json, projection::Projection};
 
 use super::{
-    exporters::{Exporters, Sample},
+    exporters::{Exporters, Sample, ScrapeError},
     resources::{CUSTOM_GROUP, CUSTOM_VERSIONS, DESCRIBED},
     state::MetricsApi,
 };
@@ -109,9 +109,9 @@ impl MetricRequest {
         if metric.len() + series.len() > METRIC_LIMIT_BYTES {
             return Err(Status::bad_request(format!("a metric and its selector must have at most {METRIC_LIMIT_BYTES} bytes")));
         }
-        // A field selector would tell about the objects themselves, which the caller may have no right to read.
+        // A field selector would tell about the objects themselves, which the caller may have no permission to read.
         let labels = Query::parse(Some(&query.select(&["labelSelector"])));
-        let scope = Some(namespace.as_str()).filter(|_| plural != "namespaces");
+        let scope = if plural == "namespaces" { None } else { Some(namespace.as_str()) };
         Ok(Self {
             version: path.version.clone(),
             namespace: namespace.clone(),
@@ -130,7 +130,10 @@ impl MetricRequest {
             "namespaces" => LabelSelector::everything(),
             _ => {
                 let text = selector_text(SELECTOR.parse(&object.json).unwrap_or_default().at("spec.selector"));
-                LabelSelector::parse(&text).ok().filter(|_| !text.is_empty()).unwrap_or_else(LabelSelector::nothing)
+                match LabelSelector::parse(&text) {
+                    Ok(selector) if !text.is_empty() => selector,
+                    _ => LabelSelector::nothing(),
+                }
             }
         };
         let mut pods = api.objects.all_cached(BuiltIn::Pods, Some(&self.namespace));
@@ -142,7 +145,7 @@ impl MetricRequest {
     /// The MetricValueList. It leaves out the objects without a value, and is an error if none is left.
     fn list(
         &self,
-        sums: impl Iterator<Item = (Arc<CachedObject>, Result<Option<Sample>, String>)>,
+        sums: impl Iterator<Item = (Arc<CachedObject>, Result<Option<Sample>, ScrapeError>)>,
         now: Timestamp,
     ) -> Result<Value, Status> {
         let mut items = Vec::new();
@@ -150,13 +153,16 @@ impl MetricRequest {
         for (object, sum) in sums {
             match sum {
                 Ok(sample) => items.extend(sample.map(|sample| self.item(&object, sample, now))),
-                Err(why) => failure = Some(why),
+                Err(error) => failure = Some(error),
             }
         }
         if items.is_empty() {
             let objects = format!("{} {}", self.resource.qualified_plural(), self.name.as_deref().unwrap_or_default());
             let message = format!("the server could not find the metric {} for {}", self.metric, objects.trim_end());
-            return Err(failure.map_or_else(|| Status::new(404, Reason::NotFound, message), Status::unavailable));
+            return Err(match failure {
+                Some(error) => Status::unavailable(error.to_string()),
+                None => Status::new(404, Reason::NotFound, message),
+            });
         }
         let mut list =
             json!({ "kind": "MetricValueList", "apiVersion": format!("{CUSTOM_GROUP}/{}", self.version), "metadata": {} });

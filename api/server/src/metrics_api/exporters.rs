@@ -1,4 +1,4 @@
-//! Asks the nodes for one metric of the pods that export metrics. `nodeagent/src/server/pod_metrics.rs` answers.
+//! Asks the nodes for one metric of the pods that export metrics. `nodeagent/src/server/pod_metrics.rs` responds.
 
 use std::{
     collections::HashMap,
@@ -24,8 +24,16 @@ pub struct Sample {
     pub window_seconds: Option<u32>,
 }
 
-/// `Ok(None)` if the pod has answered, but without this metric.
+/// What a node agent reports for one pod, in this JSON form. `Ok(None)` if the pod has responded, but without this metric.
 type Scraped = Result<Option<Sample>, String>;
+
+#[derive(Debug, thiserror::Error)]
+#[error("failed to scrape pod {pod}: {why}")]
+pub struct ScrapeError {
+    pod: Arc<str>,
+    /// The message of the node agent.
+    why: String,
+}
 
 struct Exporter {
     pod: Arc<CachedObject>,
@@ -38,7 +46,7 @@ struct Exporter {
 pub struct Exporters(HashMap<Arc<str>, Exporter>);
 
 impl Exporter {
-    fn of(pod: &Arc<CachedObject>) -> Option<Self> {
+    fn from_pod(pod: &Arc<CachedObject>) -> Option<Self> {
         static FIELDS: LazyLock<Projection> = LazyLock::new(|| {
             Projection::new([
                 "metadata.uid",
@@ -65,7 +73,7 @@ impl Exporter {
 impl Exporters {
     pub fn among<'a>(pods: impl Iterator<Item = &'a Arc<CachedObject>>) -> Self {
         let distinct: HashMap<_, _> = pods.map(|pod| (&pod.path, pod)).collect();
-        Self(distinct.into_iter().filter_map(|(path, pod)| Some((path.clone(), Exporter::of(pod)?))).collect())
+        Self(distinct.into_iter().filter_map(|(path, pod)| Some((path.clone(), Exporter::from_pod(pod)?))).collect())
     }
 
     pub async fn ask(&mut self, api: &MetricsApi, query: &str) {
@@ -80,13 +88,13 @@ impl Exporters {
         agents::gather(calls).await;
     }
 
-    /// Fails if a ready pod has not answered. With a part of the sum, an autoscaler would remove pods that are needed.
-    pub fn sum(&self, pods: &[Arc<CachedObject>]) -> Scraped {
+    /// Fails if a ready pod has not responded. With a part of the sum, an autoscaler would remove pods that are needed.
+    pub fn sum(&self, pods: &[Arc<CachedObject>]) -> Result<Option<Sample>, ScrapeError> {
         let mut sum: Option<Sample> = None;
         for exporter in pods.iter().filter_map(|pod| self.0.get(&pod.path)) {
             match &exporter.scraped {
                 Ok(Some(sample)) => sum = Some(Sample { value: sample.value + sum.map_or(0.0, |sum| sum.value), ..*sample }),
-                Err(why) if exporter.is_ready => return Err(format!("failed to scrape pod {}: {why}", exporter.pod.path)),
+                Err(why) if exporter.is_ready => return Err(ScrapeError { pod: exporter.pod.path.clone(), why: why.clone() }),
                 Ok(None) | Err(_) => {}
             }
         }

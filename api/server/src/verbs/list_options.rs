@@ -170,8 +170,8 @@ mod tests {
 
     use super::*;
 
-    fn parse(query: &str, is_watch: bool) -> Result<ListOptions, String> {
-        ListOptions::parse(&Query::parse(Some(query)), is_watch).map_err(|status| status.message)
+    fn parse(query: &str, is_watch: bool) -> Result<ListOptions, Status> {
+        ListOptions::parse(&Query::parse(Some(query)), is_watch)
     }
 
     #[test]
@@ -179,15 +179,15 @@ mod tests {
         let list = |query| parse(query, false).map(|_| ());
         let watch = |query| parse(query, true).map(|_| ());
         assert_eq!(list("resourceVersion=5&resourceVersionMatch=Exact"), Ok(()));
-        assert!(list("resourceVersionMatch=Exact").unwrap_err().contains("forbidden unless resourceVersion is provided"));
-        assert!(list("resourceVersion=0&resourceVersionMatch=Exact").unwrap_err().contains("for resourceVersion \"0\""));
-        assert!(list("resourceVersion=x").unwrap_err().contains("Invalid value"));
-        assert!(list("continue=nonsense").unwrap_err().contains("continue key is not valid"));
-        assert!(list("sendInitialEvents=true").unwrap_err().contains("forbidden for list"));
-        assert!(list("resourceVersion=1&resourceVersionMatch=Older").unwrap_err().contains("Unsupported value"));
+        assert!(list("resourceVersionMatch=Exact").unwrap_err().message.contains("forbidden unless resourceVersion is provided"));
+        assert!(list("resourceVersion=0&resourceVersionMatch=Exact").unwrap_err().message.contains("for resourceVersion \"0\""));
+        assert!(list("resourceVersion=x").unwrap_err().message.contains("Invalid value"));
+        assert!(list("continue=nonsense").unwrap_err().message.contains("continue key is not valid"));
+        assert!(list("sendInitialEvents=true").unwrap_err().message.contains("forbidden for list"));
+        assert!(list("resourceVersion=1&resourceVersionMatch=Older").unwrap_err().message.contains("Unsupported value"));
         assert_eq!(watch("sendInitialEvents=true&resourceVersionMatch=NotOlderThan&resourceVersion="), Ok(()));
-        assert!(watch("sendInitialEvents=true").unwrap_err().contains("requires setting resourceVersionMatch"));
-        assert!(watch("resourceVersionMatch=Exact").unwrap_err().contains("unless sendInitialEvents"));
+        assert!(watch("sendInitialEvents=true").unwrap_err().message.contains("requires setting resourceVersionMatch"));
+        assert!(watch("resourceVersionMatch=Exact").unwrap_err().message.contains("unless sendInitialEvents"));
     }
 
     proptest! {

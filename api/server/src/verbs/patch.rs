@@ -118,7 +118,7 @@ impl Edit {
         let unknown = decode(&mut patched).map_err(|error| refuse(error.0))?;
         let mut warnings = Vec::new();
         decode_body::warn_or_refuse(decode_body::field_errors(&unknown, &self.body.duplicates), self.validation, &mut warnings)
-            .map_err(refuse)?;
+            .map_err(|error| refuse(error.to_string()))?;
         Ok((patched, warnings))
     }
 }

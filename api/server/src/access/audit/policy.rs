@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 use trireme_primitives::names::is_dns1123_subdomain;
+use trireme_text::yaml;
 
 use crate::{
     access::authorization::Attributes,
@@ -9,7 +10,6 @@ use crate::{
         audit_notes::{Detail, Level},
         user::UserInfo,
     },
-    watched_file::parse_yaml,
 };
 
 pub const API_VERSION: &str = "audit.k8s.io/v1";
@@ -58,14 +58,28 @@ struct GroupResources {
     resource_names: Vec<String>,
 }
 
+#[derive(Debug, thiserror::Error)]
+pub enum AuditPolicyError {
+    #[error(transparent)]
+    Yaml(#[from] yaml::Error),
+    #[error("the file must have `apiVersion: {API_VERSION}`, `kind: Policy` and at least one rule")]
+    NotAPolicy,
+    #[error("rules[{index}]: {why}")]
+    Rule { index: usize, why: &'static str },
+}
+
 impl Policy {
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let policy: Self = parse_yaml(text)?;
+    pub fn parse(text: &str) -> Result<Self, AuditPolicyError> {
+        let policy: Self = yaml::from_str(text)?;
         if policy.api_version != API_VERSION || policy.kind != "Policy" || policy.rules.is_empty() {
-            return Err(format!("the file must have `apiVersion: {API_VERSION}`, `kind: Policy` and at least one rule"));
+            return Err(AuditPolicyError::NotAPolicy);
         }
-        let error = policy.rules.iter().enumerate().find_map(|(index, rule)| Some(format!("rules[{index}]: {}", rule.error()?)));
-        error.map_or(Ok(policy), Err)
+        for (index, rule) in policy.rules.iter().enumerate() {
+            if let Some(why) = rule.mistake() {
+                return Err(AuditPolicyError::Rule { index, why });
+            }
+        }
+        Ok(policy)
     }
 
     /// What the first matching rule records, and which stages it omits. `user` is `None` if authentication has failed.
@@ -78,18 +92,20 @@ impl Policy {
 }
 
 impl Rule {
-    fn error(&self) -> Option<&'static str> {
-        let is_url = |url: &String| url == "*" || url.starts_with('/') && !url.strip_suffix('*').unwrap_or(url).contains('*');
-        let is_group = |group: &str| matches!(group, "" | "*") || is_dns1123_subdomain(group).is_empty();
-        let lacks_resources = |entry: &GroupResources| entry.resources.is_empty() && !entry.resource_names.is_empty();
-        let errors = [
-            (self.level.is_none(), "level must be None, Metadata, Request or RequestResponse"),
-            (!self.urls.iter().all(is_url), "nonResourceURLs must begin with /, and can have * only at the end"),
-            (!self.urls.is_empty() && self.is_for_resources(), "nonResourceURLs need a rule without resources and namespaces"),
-            (!self.resources.iter().all(|entry| is_group(&entry.group)), "group must be an API group without a version"),
-            (self.resources.iter().any(lacks_resources), "resourceNames need at least one resource"),
-        ];
-        errors.into_iter().find_map(|(applies, error)| applies.then_some(error))
+    fn mistake(&self) -> Option<&'static str> {
+        if self.level.is_none() {
+            Some("level must be None, Metadata, Request or RequestResponse")
+        } else if !self.urls.iter().all(|url| is_url_pattern(url)) {
+            Some("nonResourceURLs must begin with /, and can have * only at the end")
+        } else if !self.urls.is_empty() && self.is_for_resources() {
+            Some("nonResourceURLs need a rule without resources and namespaces")
+        } else if !self.resources.iter().all(|entry| is_group_pattern(&entry.group)) {
+            Some("group must be an API group without a version")
+        } else if self.resources.iter().any(|entry| entry.resources.is_empty() && !entry.resource_names.is_empty()) {
+            Some("resourceNames need at least one resource")
+        } else {
+            None
+        }
     }
 
     fn is_for_resources(&self) -> bool {
@@ -136,6 +152,14 @@ fn empty_or_any<T>(conditions: &[T], matches: impl Fn(&T) -> bool) -> bool {
     conditions.is_empty() || conditions.iter().any(matches)
 }
 
+fn is_url_pattern(url: &str) -> bool {
+    url == "*" || url.starts_with('/') && !url.strip_suffix('*').unwrap_or(url).contains('*')
+}
+
+fn is_group_pattern(group: &str) -> bool {
+    matches!(group, "" | "*") || is_dns1123_subdomain(group).is_empty()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -157,7 +181,7 @@ mod tests {
             let error = Policy::parse(&format!("{{apiVersion: {API_VERSION}, kind: Policy, rules: [{rule}]}}"))
                 .map(drop)
                 .expect_err(rule);
-            assert!(error.contains(expected), "{error}");
+            assert!(error.to_string().contains(expected), "{error}");
         }
     }
 }

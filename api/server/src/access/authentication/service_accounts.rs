@@ -33,7 +33,7 @@ impl TokenAuthenticator for ServiceAccounts {
     async fn authenticate(&self, access: &Access, token: &Token<'_>) -> Result<Option<Authenticated>, TokenError> {
         let now = access.objects.now();
         let Some(verified) = verify(access, token, now).await? else { return Ok(None) };
-        let audiences = verified.check_claims(token.audiences, now).map_err(TokenError::Invalid)?;
+        let audiences = verified.check_claims(token.audiences, now).map_err(|error| TokenError::Invalid(error.to_string()))?;
         if !has_its_objects(access, &verified, now) {
             // Another master may have issued the token a moment ago.
             access.objects.catch_up().await.map_err(unavailable)?;

@@ -10,15 +10,23 @@ use crate::{
 /// By the hash of the token, so that the time of a lookup tells nothing about it.
 pub struct TokenFile(pub(super) HashMap<Digest, Arc<UserInfo>>);
 
+/// It does not quote the line, which has a secret.
+#[derive(Debug, thiserror::Error)]
+#[error("line {number} must have the form token,user,uid or token,user,uid,\"group1,group2\"")]
+pub struct InvalidTokenLine {
+    pub number: usize,
+}
+
 impl TokenFile {
     /// # Errors
     /// With the number of the first wrong line.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, InvalidTokenLine> {
         let mut users = HashMap::new();
-        // Kubernetes has no comments here: `#secret,ann,1` would make `#secret` a token.
-        for (number, line) in
-            (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
-        {
+        for (number, line) in (1..).zip(text.lines().map(str::trim)) {
+            // Kubernetes has no comments here: `#secret,ann,1` would make `#secret` a token.
+            if line.is_empty() || line.starts_with('#') {
+                continue;
+            }
             match columns(line).as_deref() {
                 Some([token, _, _, ..]) if token.is_empty() => {}
                 Some([token, name, uid, rest @ ..]) if !name.is_empty() => {
@@ -27,7 +35,7 @@ impl TokenFile {
                     let user = UserInfo { name: name.clone(), uid: uid.clone(), groups, ..UserInfo::default() };
                     users.insert(digest(token.as_bytes()), Arc::new(user.authenticated()));
                 }
-                _ => return Err(format!("line {number} must have the form token,user,uid or token,user,uid,\"group1,group2\"")),
+                _ => return Err(InvalidTokenLine { number }),
             }
         }
         Ok(Self(users))
@@ -41,11 +49,16 @@ fn columns(line: &str) -> Option<Vec<String>> {
         is_quoted ^= one == '"';
         one == ',' && !is_quoted
     });
-    let unquote = |column: &str| match column.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
-        Some(inner) => (!inner.replace("\"\"", "").contains('"')).then(|| inner.replace("\"\"", "\"")),
-        None => (!column.contains('"')).then(|| column.to_owned()),
-    };
     columns.map(str::trim).map(unquote).collect()
+}
+
+fn unquote(column: &str) -> Option<String> {
+    match column.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+        Some(inner) if inner.replace("\"\"", "").contains('"') => None,
+        Some(inner) => Some(inner.replace("\"\"", "\"")),
+        None if column.contains('"') => None,
+        None => Some(column.to_owned()),
+    }
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use rustls::{SignatureScheme, sign::Signer};
 use serde_json::{Value, json};
 use trireme_x509::{
     PublicKey, der, pem,
-    private_key::{self, KeyType},
+    private_key::{self, KeyError, KeyType},
 };
 
 use crate::expiring_cache::digest;
@@ -21,6 +21,14 @@ pub struct SigningKey {
     signer: Box<dyn Signer>,
 }
 
+#[derive(Debug, thiserror::Error)]
+pub enum SigningKeyError {
+    #[error("expected a private key in PEM: {0}")]
+    NoKey(KeyError),
+    #[error("expected a private key in PEM for RSA or ECDSA")]
+    UnsupportedType,
+}
+
 fn encode(bytes: impl AsRef<[u8]>) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(bytes)
 }
@@ -28,9 +36,9 @@ fn encode(bytes: impl AsRef<[u8]>) -> String {
 impl SigningKey {
     /// # Errors
     /// When the text has no key of a supported type.
-    pub fn from_pem(text: &str) -> Result<Self, String> {
-        let key = private_key::from_pem(text).map_err(|error| format!("expected a private key in PEM: {error}"))?;
-        Self::new(key.as_ref()).ok_or_else(|| "expected a private key in PEM for RSA or ECDSA".to_owned())
+    pub fn from_pem(text: &str) -> Result<Self, SigningKeyError> {
+        let key = private_key::from_pem(text).map_err(SigningKeyError::NoKey)?;
+        Self::new(key.as_ref()).ok_or(SigningKeyError::UnsupportedType)
     }
 
     /// The key comes from the operating system, because clients see the output of the server's own random generator.

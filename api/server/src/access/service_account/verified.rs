@@ -49,6 +49,21 @@ struct Dependency {
     checked_revision: AtomicU64,
 }
 
+/// Why a token with a correct signature is not valid for this use.
+#[derive(Debug, thiserror::Error)]
+pub enum TokenClaimsError {
+    #[error("token audiences [{}] is invalid for the target audiences [{}]", quoted(.given), quoted(.wanted))]
+    Audiences { given: Vec<String>, wanted: Vec<String> },
+    #[error("service account token is not valid yet")]
+    NotYetValid,
+    #[error("service account token has expired")]
+    Expired,
+}
+
+fn quoted(texts: &[String]) -> String {
+    texts.iter().map(|text| format!("{text:?}")).collect::<Vec<_>>().join(" ")
+}
+
 impl VerifiedToken {
     pub fn new(key_id: &str, claims: &Value, digest: Digest) -> Self {
         let private = claims::private(claims);
@@ -73,18 +88,17 @@ impl VerifiedToken {
     }
 
     /// Returns the wanted audiences that the token is meant for; `None` for a token without audiences.
-    pub fn check_claims(&self, wanted: &[String], now: Timestamp) -> Result<Option<Vec<String>>, String> {
+    pub fn check_claims(&self, wanted: &[String], now: Timestamp) -> Result<Option<Vec<String>>, TokenClaimsError> {
         let TokenKind::Requested { audiences, not_before, expiry } = &self.kind else { return Ok(None) };
         let mut sorted: Vec<&String> = wanted.iter().collect();
         sorted.sort_unstable();
         let common: Vec<String> = audiences.iter().filter(|audience| sorted.binary_search(audience).is_ok()).cloned().collect();
         if common.is_empty() {
-            let list = |texts: &[String]| texts.iter().map(|text| format!("{text:?}")).collect::<Vec<_>>().join(" ");
-            Err(format!("token audiences [{}] is invalid for the target audiences [{}]", list(audiences), list(wanted)))
+            Err(TokenClaimsError::Audiences { given: audiences.clone(), wanted: wanted.to_vec() })
         } else if now.as_second() + LEEWAY_SECONDS < *not_before {
-            Err("service account token is not valid yet".to_owned())
+            Err(TokenClaimsError::NotYetValid)
         } else if now.as_second() - LEEWAY_SECONDS > *expiry {
-            Err("service account token has expired".to_owned())
+            Err(TokenClaimsError::Expired)
         } else {
             Ok(Some(common))
         }

@@ -5,10 +5,19 @@ use trireme_cel::{Output, Program};
 use trireme_kinds::builtin::admission::expressions::{Compiler, Role};
 use trireme_schema::json::Json;
 
-use super::expression::{Evaluator, Expression, Failure};
+use super::expression::{Evaluator, Expression, ExpressionError};
 
 /// Kubernetes' `RuntimeCELCostBudgetMatchConditions`.
 const BUDGET: u64 = 2_500_000;
+
+/// Why it is unknown whether the conditions hold.
+#[derive(Debug, thiserror::Error)]
+pub enum ConditionsError {
+    #[error(transparent)]
+    One(ExpressionError),
+    #[error("[{}]", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))]
+    Several(Vec<ExpressionError>),
+}
 
 pub struct Conditions(Vec<Expression>);
 
@@ -24,12 +33,13 @@ impl Conditions {
         self.0.is_empty()
     }
 
-    pub fn programs(&self) -> impl Iterator<Item = &Result<Program, String>> {
-        self.0.iter().map(|condition| &condition.program)
+    /// The conditions that have compiled.
+    pub fn programs(&self) -> impl Iterator<Item = &Program> {
+        self.0.iter().flat_map(|condition| &condition.program)
     }
 
     /// One false condition decides, whatever errors the others have.
-    pub fn hold(&self, evaluator: &Evaluator<'_>) -> Result<bool, String> {
+    pub fn hold(&self, evaluator: &Evaluator<'_>) -> Result<bool, ConditionsError> {
         if self.is_empty() {
             return Ok(true);
         }
@@ -39,15 +49,15 @@ impl Conditions {
             match series.output(condition) {
                 Ok(Output::Bool(false)) => return Ok(false),
                 Ok(_) => {}
-                Err(Failure::Expression(why)) if errors.contains(&why) => {}
-                Err(Failure::Expression(why)) => errors.push(why),
-                Err(budget) => return Err(budget.into_message()),
+                Err(error @ ExpressionError::BudgetExhausted) => return Err(ConditionsError::One(error)),
+                Err(error) if errors.contains(&error) => {}
+                Err(error) => errors.push(error),
             }
         }
         match errors.len() {
             0 => Ok(true),
-            1 => Err(errors.remove(0)),
-            _ => Err(format!("[{}]", errors.join(", "))),
+            1 => Err(ConditionsError::One(errors.remove(0))),
+            _ => Err(ConditionsError::Several(errors)),
         }
     }
 }

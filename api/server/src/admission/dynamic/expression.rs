@@ -30,11 +30,13 @@ pub struct Needs {
 }
 
 impl Needs {
-    pub fn of<'a>(programs: impl Iterator<Item = &'a Result<Program, String>>) -> Self {
-        programs.flatten().fold(Self::default(), |needs, program| Self {
-            request: needs.request || program.uses("request"),
-            namespace: needs.namespace || program.uses("namespaceObject"),
-        })
+    pub fn of_programs<'a>(programs: impl Iterator<Item = &'a Program>) -> Self {
+        let mut needs = Self::default();
+        for program in programs {
+            needs.request |= program.uses("request");
+            needs.namespace |= program.uses("namespaceObject");
+        }
+        needs
     }
 }
 
@@ -48,19 +50,16 @@ pub struct Inputs<'a> {
 }
 
 /// Why an expression has no value.
-pub enum Failure {
-    Expression(String),
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub enum ExpressionError {
+    /// Holds the message of the compiler.
+    #[error("compilation error: {0}")]
+    NotCompiled(String),
+    #[error("expression '{expression}' resulted in error: {error}")]
+    Evaluation { expression: String, error: EvalError },
     /// The following expressions cannot run either.
-    Budget,
-}
-
-impl Failure {
-    pub fn into_message(self) -> String {
-        match self {
-            Self::Expression(why) => why,
-            Self::Budget => EvalError::BudgetExhausted.to_string(),
-        }
-    }
+    #[error("{}", EvalError::BudgetExhausted)]
+    BudgetExhausted,
 }
 
 pub struct Evaluator<'e> {
@@ -89,11 +88,11 @@ impl Evaluator<'_> {
 }
 
 impl<'s> Series<'s> {
-    pub fn output(&mut self, expression: &'s Expression) -> Result<Output, Failure> {
+    pub fn output(&mut self, expression: &'s Expression) -> Result<Output, ExpressionError> {
         self.run(expression, Program::evaluate_in)
     }
 
-    pub fn json(&mut self, expression: &'s Expression) -> Result<Value, Failure> {
+    pub fn json(&mut self, expression: &'s Expression) -> Result<Value, ExpressionError> {
         self.run(expression, Program::evaluate_to_json)
     }
 
@@ -101,14 +100,14 @@ impl<'s> Series<'s> {
         &mut self,
         Expression { source, program }: &'s Expression,
         evaluate: impl FnOnce(&'s Program, &Scope<'s>, &mut u64) -> Result<T, EvalError>,
-    ) -> Result<T, Failure> {
-        let program = program.as_ref().map_err(|why| Failure::Expression(format!("compilation error: {why}")))?;
+    ) -> Result<T, ExpressionError> {
+        let program = program.as_ref().map_err(|why| ExpressionError::NotCompiled(why.clone()))?;
         evaluate(program, &self.scope, &mut self.budget).map_err(|error| {
             if error == EvalError::BudgetExhausted {
                 self.has_run_out.set(true);
-                return Failure::Budget;
+                return ExpressionError::BudgetExhausted;
             }
-            Failure::Expression(format!("expression '{source}' resulted in error: {error}"))
+            ExpressionError::Evaluation { expression: source.clone(), error }
         })
     }
 }

@@ -14,7 +14,7 @@ use trireme_schema::{
 };
 
 use super::{
-    expression::{Failure, Inputs, POLICY_BUDGET},
+    expression::{ExpressionError, Inputs, POLICY_BUDGET},
     matching::Subject,
     parameters::{Invocation, Misconfigured},
     policy::BoundPolicy,
@@ -24,6 +24,18 @@ use super::{
     view::{View, type_in},
 };
 use crate::{http::decode_body::field_errors, objects::metadata};
+
+/// Why one mutation of a policy was not applied.
+#[derive(Debug, thiserror::Error)]
+enum MutationError {
+    #[error(transparent)]
+    Expression(#[from] ExpressionError),
+    /// Holds the message of [`overlay`].
+    #[error("error applying patch: {0}")]
+    ApplyConfiguration(String),
+    #[error("JSON Patch: {0}")]
+    JsonPatch(PatchError),
+}
 
 impl Dynamic {
     pub(super) async fn apply_mutating_policies(
@@ -41,8 +53,9 @@ impl Dynamic {
                 Ok(invocation) => {
                     let errors = Box::pin(self.invoke(&invocation, subject, object, rounds)).await?;
                     let Invocation { policy, binding, .. } = invocation;
-                    let errors = errors.into_iter().filter(|_| !policy.ignores_failures);
-                    failed.extend(errors.map(|why| denial(&policy.name, Some(&binding.name), &why)));
+                    if !policy.ignores_failures {
+                        failed.extend(errors.iter().map(|why| denial(&policy.name, Some(&binding.name), why)));
+                    }
                 }
                 Err(Misconfigured { policy, binding, message }) => {
                     misconfigured.push(denial(&policy.name, binding.map(|binding| &*binding.name), &message));
@@ -74,16 +87,20 @@ impl Dynamic {
         let inputs = Inputs::new(subject, &view, params, policy.needs);
         let holds = self.evaluate(request, inputs, move |evaluator| own.conditions.hold(evaluator)).await;
         let key = format!("{}/{}/{}", binding.name, metadata::text(params, "namespace"), metadata::name(params));
-        if holds != Ok(true) || !rounds.is_due(&key) || view.object.is_null() {
-            return Ok(holds.err().into_iter().collect());
+        let holds = match holds {
+            Ok(holds) => holds,
+            Err(error) => return Ok(vec![error.to_string()]),
+        };
+        if !holds || !rounds.is_due(&key) || view.object.is_null() {
+            return Ok(Vec::new());
         }
         let mut errors = Vec::new();
         for (position, (role, _)) in policy.mutations.iter().enumerate() {
             let own = (*policy).clone();
             let patch = self.evaluate(request, Inputs::new(subject, &view, params, policy.needs), move |evaluator| {
-                evaluator.series(&own.variables, POLICY_BUDGET).json(&own.mutations[position].1).map_err(Failure::into_message)
+                evaluator.series(&own.variables, POLICY_BUDGET).json(&own.mutations[position].1)
             });
-            match patch.await.and_then(|patch| patched(request, &view, *role, patch)) {
+            match patch.await.map_err(MutationError::from).and_then(|patch| patched(request, &view, *role, patch)) {
                 Ok(mut patched) => {
                     let unknown = view.decode(request, &mut patched)?;
                     if !unknown.is_empty() && !resource.is_custom() {
@@ -92,7 +109,7 @@ impl Dynamic {
                     }
                     view.object = Cow::Owned(patched);
                 }
-                Err(why) => errors.push(why),
+                Err(error) => errors.push(error.to_string()),
             }
         }
         let mutated = self.convert(request, view.object, request.resource).await?.into_owned();
@@ -107,17 +124,17 @@ impl Dynamic {
     }
 }
 
-fn patched(request: &Request<'_>, view: &View<'_>, role: Role, mut patch: Value) -> Result<Value, String> {
+fn patched(request: &Request<'_>, view: &View<'_>, role: Role, mut patch: Value) -> Result<Value, MutationError> {
     if role == Role::ApplyConfiguration {
         patch.copy_from(&view.object, "apiVersion");
         patch.copy_from(&view.object, "kind");
         let merged = overlay(&type_in(request, &view.resource), &view.object, &patch);
-        return merged.map_err(|why| format!("error applying patch: {why}"));
+        return merged.map_err(MutationError::ApplyConfiguration);
     }
     match json_patch(&view.object, &patch) {
         // This is how a patch says that it does not apply.
         Err(PatchError::Test(_)) => Ok(view.object.clone().into_owned()),
-        patched => patched.map_err(|why| format!("JSON Patch: {why}")),
+        patched => patched.map_err(MutationError::JsonPatch),
     }
 }
 

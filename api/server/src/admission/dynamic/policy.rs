@@ -89,7 +89,8 @@ impl Policy {
         let annotations = self.audit_annotations.iter().map(|(_, expression)| expression);
         let mutations = self.mutations.iter().map(|(_, expression)| expression);
         let programs = validations.chain(annotations).chain(mutations).map(|expression| &expression.program);
-        Needs::of(programs.chain(self.conditions.programs()).chain(self.variables.iter().map(|variable| &variable.program)))
+        let variables = self.variables.iter().map(|variable| &variable.program);
+        Needs::of_programs(programs.chain(variables).flatten().chain(self.conditions.programs()))
     }
 }
 

@@ -124,7 +124,7 @@ impl Dynamic {
         let outbound = &self.outbound;
         let checks = self.configurations.webhooks().into_iter().map(|webhook| async move {
             if let Err(error) = outbound.check_webhook(&webhook.client_config, webhook.timeout).await {
-                webhook.log_failure(&error.to_string());
+                webhook.log_failure(&error);
             }
         });
         join_all(checks).await;

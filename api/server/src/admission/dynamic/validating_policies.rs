@@ -1,6 +1,6 @@
 //! Evaluates the ValidatingAdmissionPolicies that match a request, and carries out the actions of their bindings.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fmt::Display};
 
 use serde_json::{Value, json};
 use trireme_cel::Output;
@@ -8,7 +8,8 @@ use trireme_kinds::status::{Cause, Reason, Status};
 use trireme_primitives::field_paths::shortened;
 
 use super::{
-    expression::{Evaluator, Failure, Inputs, POLICY_BUDGET, Series},
+    conditions::ConditionsError,
+    expression::{Evaluator, ExpressionError, Inputs, POLICY_BUDGET, Series},
     matching::Subject,
     parameters::{Invocation, Misconfigured},
     policy::{Binding, BoundPolicy, Policy, Validation},
@@ -29,6 +30,12 @@ struct Violation {
     is_error: bool,
 }
 
+impl Violation {
+    fn from_error(position: usize, error: &impl Display) -> Self {
+        Self { position, message: error.to_string(), reason: String::new(), is_error: true }
+    }
+}
+
 #[derive(Default)]
 struct Verdict {
     violations: Vec<Violation>,
@@ -39,19 +46,12 @@ struct Verdict {
 }
 
 impl Verdict {
-    fn of(policy: &Policy, evaluator: &Evaluator<'_>) -> Self {
-        let error = |position, message| Violation { position, message, reason: String::new(), is_error: true };
-        let mut verdict = Self::default();
-        let evaluated = policy.conditions.hold(evaluator).and_then(|holds| {
-            if holds {
-                let validated = verdict.validate(policy, evaluator, error);
-                validated.and_then(|()| verdict.annotate(policy, evaluator)).map_err(Failure::into_message)?;
-            }
-            Ok(())
-        });
-        if let Err(why) = evaluated {
-            verdict = Self { violations: vec![error(0, why)], ..Self::default() };
-        }
+    /// An error that stops the evaluation of the policy replaces all earlier results.
+    fn evaluate(policy: &Policy, evaluator: &Evaluator<'_>) -> Self {
+        let mut verdict = match Self::try_evaluate(policy, evaluator) {
+            Ok(verdict) => verdict,
+            Err(error) => Self { violations: vec![Violation::from_error(0, &error)], ..Self::default() },
+        };
         if policy.ignores_failures {
             verdict.violations.retain(|violation| !violation.is_error);
             verdict.annotation_error = None;
@@ -59,12 +59,16 @@ impl Verdict {
         verdict
     }
 
-    fn validate(
-        &mut self,
-        policy: &Policy,
-        evaluator: &Evaluator<'_>,
-        error: fn(usize, String) -> Violation,
-    ) -> Result<(), Failure> {
+    fn try_evaluate(policy: &Policy, evaluator: &Evaluator<'_>) -> Result<Self, ConditionsError> {
+        let mut verdict = Self::default();
+        if policy.conditions.hold(evaluator)? {
+            verdict.validate(policy, evaluator).map_err(ConditionsError::One)?;
+            verdict.annotate(policy, evaluator).map_err(ConditionsError::One)?;
+        }
+        Ok(verdict)
+    }
+
+    fn validate(&mut self, policy: &Policy, evaluator: &Evaluator<'_>) -> Result<(), ExpressionError> {
         let mut series = evaluator.series(&policy.variables, POLICY_BUDGET);
         for (position, validation) in policy.validations.iter().enumerate() {
             match series.output(&validation.condition) {
@@ -73,14 +77,14 @@ impl Verdict {
                     let message = message(validation, &mut series)?;
                     self.violations.push(Violation { position, message, reason: validation.reason.clone(), is_error: false });
                 }
-                Err(Failure::Expression(why)) => self.violations.push(error(position, why)),
-                Err(budget) => return Err(budget),
+                Err(error @ ExpressionError::BudgetExhausted) => return Err(error),
+                Err(error) => self.violations.push(Violation::from_error(position, &error)),
             }
         }
         Ok(())
     }
 
-    fn annotate(&mut self, policy: &Policy, evaluator: &Evaluator<'_>) -> Result<(), Failure> {
+    fn annotate(&mut self, policy: &Policy, evaluator: &Evaluator<'_>) -> Result<(), ExpressionError> {
         if policy.audit_annotations.is_empty() {
             return Ok(());
         }
@@ -92,19 +96,21 @@ impl Verdict {
                     self.annotations.push((format!("{}/{key}", policy.name), value));
                 }
                 Ok(_) => {}
-                Err(Failure::Expression(why)) => drop(self.annotation_error.get_or_insert(why)),
-                Err(budget) => return Err(budget),
+                Err(error @ ExpressionError::BudgetExhausted) => return Err(error),
+                Err(error) => {
+                    self.annotation_error.get_or_insert_with(|| error.to_string());
+                }
             }
         }
         Ok(())
     }
 }
 
-fn message<'s>(validation: &'s Validation, series: &mut Series<'s>) -> Result<String, Failure> {
+fn message<'s>(validation: &'s Validation, series: &mut Series<'s>) -> Result<String, ExpressionError> {
     let is_usable = |text: &str| !text.is_empty() && text.len() <= MESSAGE_LIMIT_BYTES && !text.contains('\n');
     match validation.message_expression.as_ref().map(|expression| series.output(expression)) {
         Some(Ok(Output::String(text))) if is_usable(text.trim()) => Ok(text.trim().to_owned()),
-        Some(Err(Failure::Budget)) => Err(Failure::Budget),
+        Some(Err(ExpressionError::BudgetExhausted)) => Err(ExpressionError::BudgetExhausted),
         _ => Ok(validation.message.clone()),
     }
 }
@@ -132,7 +138,7 @@ impl Dynamic {
                 }
             };
             let Invocation { policy, binding, .. } = invocation;
-            let verdict = self.judge(&invocation, subject, object).await?;
+            let verdict = self.evaluate_invocation(&invocation, subject, object).await?;
             for violation in &verdict.violations {
                 for action in &binding.actions {
                     self.metrics.count_violation(policy, binding, action, violation.is_error);
@@ -159,14 +165,19 @@ impl Dynamic {
         first_refusal.map_or(Ok(()), Err)
     }
 
-    async fn judge(&self, invocation: &Invocation<'_>, subject: &Subject<'_>, object: &Value) -> Result<Verdict, Status> {
+    async fn evaluate_invocation(
+        &self,
+        invocation: &Invocation<'_>,
+        subject: &Subject<'_>,
+        object: &Value,
+    ) -> Result<Verdict, Status> {
         let policy = invocation.policy.clone();
         let view = match self.view(subject, object, &invocation.resource).await {
             Err(status) if policy.ignores_failures && status.code == 500 => return Ok(Verdict::default()),
             view => view?,
         };
         let inputs = Inputs::new(subject, &view, &invocation.params, policy.needs);
-        Ok(self.evaluate(subject.request, inputs, move |evaluator| Verdict::of(&policy, evaluator)).await)
+        Ok(self.evaluate(subject.request, inputs, move |evaluator| Verdict::evaluate(&policy, evaluator)).await)
     }
 }
 

@@ -1,6 +1,6 @@
 //! One compiled webhook of a ValidatingWebhookConfiguration or a MutatingWebhookConfiguration.
 
-use std::{sync::Arc, time::Duration};
+use std::{fmt::Display, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -49,7 +49,7 @@ impl Webhook {
                 configuration: metadata::name(configuration).to_owned(),
                 name: webhook["name"].text().to_owned(),
                 matcher: Matcher::of_webhook(webhook),
-                needs: Needs::of(conditions.programs()),
+                needs: Needs::of_programs(conditions.programs()),
                 conditions,
                 client_config: Arc::new(webhook["clientConfig"].clone()),
                 review_version: webhook["admissionReviewVersions"].texts().find_map(known).unwrap_or("v1"),
@@ -62,7 +62,7 @@ impl Webhook {
         configuration["webhooks"].items().iter().map(compile).collect()
     }
 
-    pub fn log_failure(&self, error: &str) {
+    pub fn log_failure(&self, error: &dyn Display) {
         let mut logged_at = self.logged_at.lock();
         if logged_at.is_some_and(|at| at.elapsed() < LOG_INTERVAL) {
             return;
@@ -72,7 +72,7 @@ impl Webhook {
         tracing::warn!(
             configuration = self.configuration,
             webhook = self.name,
-            error,
+            error = error.to_string(),
             "failed to call an admission webhook, so the writes that it matches {writes}; repair it or delete its configuration"
         );
     }

@@ -20,7 +20,7 @@ use super::{
     state::Dynamic,
     view::View,
     webhook::{NumberedWebhook, Webhook},
-    webhook_response::{self, WebhookResponse},
+    webhook_response::{self, CallError, WebhookResponse},
 };
 use crate::{
     admission::PlanError,
@@ -130,7 +130,7 @@ impl Dynamic {
         match self.evaluate(subject.request, inputs, move |evaluator| own.conditions.hold(evaluator)).await {
             Ok(holds) => Ok(holds.then_some(view)),
             Err(_) if webhook.ignores_failures => Ok(None),
-            Err(why) => Err(Status::forbidden(subject.request.resource, subject.request.name, &why)),
+            Err(error) => Err(Status::forbidden(subject.request.resource, subject.request.name, &error.to_string())),
         }
     }
 
@@ -179,11 +179,16 @@ impl Dynamic {
         }
     }
 
-    async fn exchange(&self, webhook: &Arc<Webhook>, request: &Request<'_>, view: &View<'_>) -> Result<WebhookResponse, String> {
+    async fn exchange(
+        &self,
+        webhook: &Arc<Webhook>,
+        request: &Request<'_>,
+        view: &View<'_>,
+    ) -> Result<WebhookResponse, CallError> {
         let uid = self.objects.new_uid().to_string();
         let body = review(webhook, &uid, request, view).into();
         let response = Box::pin(self.outbound.call_webhook(&webhook.client_config, body, webhook.timeout)).await;
-        let response = response.map_err(|error| format!("failed to call webhook: {error}"))?;
+        let response = response.map_err(CallError::Transport)?;
         if response.len() <= HEAVY_BYTES {
             return webhook_response::read(webhook, &uid, &response);
         }

@@ -1,14 +1,23 @@
-//! Reads the AdmissionReview with which a webhook answers. No I/O.
+//! Reads the AdmissionReview with which a webhook responds. No I/O.
 
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::Value;
 use trireme_kinds::status::{Cause, Details, Reason, Status};
-use trireme_schema::{json::Json, normalize::decode_base64, parse::parse_json};
+use trireme_schema::{
+    json::Json,
+    normalize::decode_base64,
+    parse::{DecodeError, parse_json},
+};
 
 use super::webhook::{Phase, Webhook};
-use crate::outbound::webhook::decode;
+use crate::outbound::webhook::{
+    call::WebhookError,
+    decode::{self, ResponseDecodeError},
+};
+
+const REVIEW_TYPE: &str = "admission.k8s.io/v1, Kind=AdmissionReview";
 
 pub struct WebhookResponse {
     /// `None` if the webhook allows the request.
@@ -39,19 +48,62 @@ struct Response {
     audit_annotations: Option<BTreeMap<String, String>>,
 }
 
-/// # Errors
-/// Why the response counts as a failed call.
-pub fn read(webhook: &Webhook, uid: &str, body: &[u8]) -> Result<WebhookResponse, String> {
-    let undecodable = |why: String| format!("failed to call webhook: the response is not an AdmissionReview: {why}");
-    let review = decode::response("admission.k8s.io.v1.AdmissionReview", body).map_err(undecodable)?;
-    let response = verify(webhook, uid, review).map_err(|why| format!("received invalid webhook response: {why}"))?;
+/// Why a call has failed. The webhook's `failurePolicy` then decides about the request.
+#[derive(Debug, thiserror::Error)]
+pub enum CallError {
+    #[error("failed to call webhook: {0}")]
+    Transport(WebhookError),
+    #[error("failed to call webhook: the response is not an AdmissionReview: {0}")]
+    NotAReview(ResponseDecodeError),
+    #[error("received invalid webhook response: {0}")]
+    InvalidReview(InvalidReview),
+    #[error("unsupported patch type {0:?}")]
+    PatchType(String),
+    #[error("received undecodable patch in webhook response: {0}")]
+    UndecodablePatch(UndecodablePatch),
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidReview {
+    #[error("webhook response was absent")]
+    NoResponse,
+    #[error("expected response.uid={expected:?}, got {given:?}")]
+    Uid { expected: String, given: String },
+    #[error("expected webhook response of {REVIEW_TYPE}, got {0}")]
+    Type(String),
+    #[error("webhook returned response.patch but not response.patchType")]
+    PatchWithoutType,
+    #[error("webhook returned response.patchType but not response.patch")]
+    TypeWithoutPatch,
+    #[error("validating webhook may not return response.{field}")]
+    PatchInValidation { field: &'static str },
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum UndecodablePatch {
+    /// Holds the message of the decoder.
+    #[error("{0}")]
+    Base64(String),
+    #[error(transparent)]
+    Json(#[from] DecodeError),
+    #[error("a JSON patch must be a list of operations")]
+    NotAList,
+}
+
+/// Reads the response to the review with this UID.
+pub fn read(webhook: &Webhook, uid: &str, body: &[u8]) -> Result<WebhookResponse, CallError> {
+    let review = decode::response("admission.k8s.io.v1.AdmissionReview", body).map_err(CallError::NotAReview)?;
+    let response = verify(webhook, uid, review).map_err(CallError::InvalidReview)?;
     let is_allowed = response.allowed == Some(true);
     let patch = response.patch.filter(|patch| is_allowed && webhook.phase == Phase::Mutating && !patch.is_empty());
-    if let Some(other) = response.patch_type.filter(|it| patch.is_some() && webhook.review_version == "v1" && it != "JSONPatch") {
-        return Err(format!("unsupported patch type {other:?}"));
+    if let Some(patch_type) = response.patch_type
+        && patch.is_some()
+        && webhook.review_version == "v1"
+        && patch_type != "JSONPatch"
+    {
+        return Err(CallError::PatchType(patch_type));
     }
-    let patch = patch.map(|patch| read_patch(&patch)).transpose();
-    let patch = patch.map_err(|why| format!("received undecodable patch in webhook response: {why}"))?;
+    let patch = patch.map(|patch| read_patch(&patch)).transpose().map_err(CallError::UndecodablePatch)?;
     Ok(WebhookResponse {
         refusal: (!is_allowed).then(|| refusal(&webhook.name, &response.status.unwrap_or_default())),
         patch: patch.filter(|patch| !patch.is_zero()),
@@ -60,37 +112,35 @@ pub fn read(webhook: &Webhook, uid: &str, body: &[u8]) -> Result<WebhookResponse
     })
 }
 
-/// Version `v1beta1` promises less.
-fn verify(webhook: &Webhook, uid: &str, Review { api_version, kind, response }: Review) -> Result<Response, String> {
-    let response = response.ok_or("webhook response was absent")?;
+/// Checks the envelope of a response. A webhook of version `v1beta1` need not repeat the UID and the type.
+fn verify(webhook: &Webhook, uid: &str, Review { api_version, kind, response }: Review) -> Result<Response, InvalidReview> {
+    let response = response.ok_or(InvalidReview::NoResponse)?;
     if webhook.review_version != "v1" {
         return Ok(response);
     }
     let given = response.uid.as_deref().unwrap_or_default();
     if given != uid {
-        return Err(format!("expected response.uid={uid:?}, got {given:?}"));
+        return Err(InvalidReview::Uid { expected: uid.to_owned(), given: given.to_owned() });
     }
     let actual = format!("{}, Kind={}", api_version.as_deref().unwrap_or("/"), kind.unwrap_or_default());
-    let expected = "admission.k8s.io/v1, Kind=AdmissionReview";
-    if actual != expected {
-        return Err(format!("expected webhook response of {expected}, got {actual}"));
+    if actual != REVIEW_TYPE {
+        return Err(InvalidReview::Type(actual));
     }
     let has_patch = response.patch.as_ref().is_some_and(|patch| !patch.is_empty());
-    let why = match (webhook.phase, has_patch, &response.patch_type) {
-        (Phase::Mutating, true, None) => "webhook returned response.patch but not response.patchType",
-        (Phase::Mutating, false, Some(_)) => "webhook returned response.patchType but not response.patch",
-        (Phase::Validating, true, _) => "validating webhook may not return response.patch",
-        (Phase::Validating, false, Some(_)) => "validating webhook may not return response.patchType",
-        _ => return Ok(response),
-    };
-    Err(why.to_owned())
+    match (webhook.phase, has_patch, &response.patch_type) {
+        (Phase::Mutating, true, None) => Err(InvalidReview::PatchWithoutType),
+        (Phase::Mutating, false, Some(_)) => Err(InvalidReview::TypeWithoutPatch),
+        (Phase::Validating, true, _) => Err(InvalidReview::PatchInValidation { field: "patch" }),
+        (Phase::Validating, false, Some(_)) => Err(InvalidReview::PatchInValidation { field: "patchType" }),
+        _ => Ok(response),
+    }
 }
 
-fn read_patch(encoded: &str) -> Result<Value, String> {
-    let text = decode_base64(encoded).map_err(|error| error.to_string())?;
-    let patch = parse_json(&text).map_err(|error| error.to_string())?.value;
+fn read_patch(encoded: &str) -> Result<Value, UndecodablePatch> {
+    let text = decode_base64(encoded).map_err(|error| UndecodablePatch::Base64(error.to_string()))?;
+    let patch = parse_json(&text)?.value;
     let is_patch = patch.is_null() || patch.as_array().is_some_and(|operations| operations.iter().all(Value::is_object));
-    if is_patch { Ok(patch) } else { Err("a JSON patch must be a list of operations".to_owned()) }
+    if is_patch { Ok(patch) } else { Err(UndecodablePatch::NotAList) }
 }
 
 fn refusal(webhook: &str, given: &Value) -> Status {

@@ -101,39 +101,59 @@ fn csi_driver(objects: &Objects, pod: &Value, volume: &Value) -> Option<Value> {
     of_source(&core_object(objects, BuiltIn::PersistentVolumes, None, claim.at("spec.volumeName").text())?["spec"])
 }
 
+/// What is false in the spec of a PodCertificateRequest. A `pod` is given as `namespace/name`.
+#[derive(Debug, thiserror::Error)]
+pub enum PodCertificateRefusal {
+    #[error("PodCertificateRequest.Spec.NodeName={named:?}, which is not the requesting node {node:?}")]
+    OtherNode { named: String, node: String },
+    #[error("PodCertificateRequest names {field} {name:?} with UID {uid:?}, which does not exist")]
+    NoSuchObject { field: &'static str, name: String, uid: String },
+    #[error("pod {pod:?} is not running on node {node:?} named in the PodCertificateRequest")]
+    PodElsewhere { pod: String, node: String },
+    #[error("pod {pod:?} is a mirror pod")]
+    MirrorPod { pod: String },
+    #[error(
+        "PodCertificateRequest for pod {pod:?} contains serviceAccountName ({given:?}) that differs from running pod ({actual:?})"
+    )]
+    OtherAccount { pod: String, given: String, actual: String },
+}
+
 /// Signers trust the names and UIDs in the spec of a PodCertificateRequest, so all of them must be true.
-///
-/// # Errors
-/// The reason for the client.
-pub fn check_pod_certificate(write: &WriteRequest<'_>, node: &str, spec: &Value) -> Result<(), String> {
+pub fn check_pod_certificate(write: &WriteRequest<'_>, node: &str, spec: &Value) -> Result<(), PodCertificateRefusal> {
     if spec["nodeName"] != node {
-        let named = spec["nodeName"].text();
-        return Err(format!("PodCertificateRequest.Spec.NodeName={named:?}, which is not the requesting node {node:?}"));
+        return Err(PodCertificateRefusal::OtherNode { named: spec["nodeName"].text().to_owned(), node: node.to_owned() });
     }
-    let named = |field: &str, resource, namespace| {
-        let name = spec[format!("{field}Name")].text();
-        let uid = spec[format!("{field}UID")].text();
-        let found = core_object(write.objects, resource, namespace, name).filter(|object| object.at("metadata.uid") == uid);
-        found.ok_or_else(|| format!("PodCertificateRequest names {field} {name:?} with UID {uid:?}, which does not exist"))
-    };
     let namespace = write.target.namespace.as_deref();
-    named("node", BuiltIn::Nodes, None)?;
-    let pod = named("pod", BuiltIn::Pods, namespace)?;
+    named_object(write.objects, spec, "node", BuiltIn::Nodes, None)?;
+    let pod = named_object(write.objects, spec, "pod", BuiltIn::Pods, namespace)?;
     let path = object_path(namespace, spec["podName"].text());
     if pod.at("spec.nodeName") != node {
-        return Err(format!("pod {path:?} is not running on node {node:?} named in the PodCertificateRequest"));
+        return Err(PodCertificateRefusal::PodElsewhere { pod: path, node: node.to_owned() });
     }
     if references::is_mirror(&pod) {
-        return Err(format!("pod {path:?} is a mirror pod"));
+        return Err(PodCertificateRefusal::MirrorPod { pod: path });
     }
     let given = spec["serviceAccountName"].text();
     let actual = pod.at("spec.serviceAccountName").text();
     if given != actual {
-        return Err(format!(
-            "PodCertificateRequest for pod {path:?} contains serviceAccountName ({given:?}) that differs from running pod ({actual:?})"
-        ));
+        return Err(PodCertificateRefusal::OtherAccount { pod: path, given: given.to_owned(), actual: actual.to_owned() });
     }
-    named("serviceAccount", BuiltIn::ServiceAccounts, namespace).map(drop)
+    named_object(write.objects, spec, "serviceAccount", BuiltIn::ServiceAccounts, namespace)?;
+    Ok(())
+}
+
+/// The object that `spec` names in a pair of fields, such as `podName` and `podUID` for the field `pod`.
+fn named_object(
+    objects: &Objects,
+    spec: &Value,
+    field: &'static str,
+    resource: BuiltIn,
+    namespace: Option<&str>,
+) -> Result<Value, PodCertificateRefusal> {
+    let name = spec[format!("{field}Name")].text();
+    let uid = spec[format!("{field}UID")].text();
+    let found = core_object(objects, resource, namespace, name).filter(|object| object.at("metadata.uid") == uid);
+    found.ok_or_else(|| PodCertificateRefusal::NoSuchObject { field, name: name.to_owned(), uid: uid.to_owned() })
 }
 
 fn core_object(objects: &Objects, resource: BuiltIn, namespace: Option<&str>, name: &str) -> Option<Value> {

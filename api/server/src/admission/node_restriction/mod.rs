@@ -70,7 +70,9 @@ impl Plugin for NodeRestriction {
                 Some("can only create ResourceSlice with the same NodeName as the requesting node".to_owned())
             }
             ("certificatesigningrequests", None) => credentials::refusal_of_signing_request(node, new),
-            ("podcertificaterequests", None) => credentials::check_pod_certificate(write, node, &new["spec"]).err(),
+            ("podcertificaterequests", None) => {
+                credentials::check_pod_certificate(write, node, &new["spec"]).err().map(|refusal| refusal.to_string())
+            }
             ("podcertificaterequests", Some(_)) => Some("unexpected operation UPDATE".to_owned()),
             _ => None,
         };

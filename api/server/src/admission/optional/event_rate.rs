@@ -17,6 +17,7 @@ use trireme_schema::json::Json;
 
 use crate::{
     admission::{
+        config_error::PluginConfigError,
         config_file::check_type,
         plugin::{Draft, Plugin, WriteRequest},
     },
@@ -71,10 +72,10 @@ struct Bucket {
 pub struct EventLimits(Vec<Limit>);
 
 impl EventLimits {
-    pub fn new(file: EventLimitFile) -> Result<Self, String> {
+    pub fn new(file: EventLimitFile) -> Result<Self, PluginConfigError> {
         check_type([&file.api_version, &file.kind], ["eventratelimit.admission.k8s.io/v1", "Configuration"])?;
         if file.limits.is_empty() || file.limits.iter().any(|limit| limit.qps == 0 || limit.burst == 0) {
-            return Err("`limits` needs at least one entry, and each a positive `qps` and `burst`".to_owned());
+            return Err(PluginConfigError::EventLimits);
         }
         Ok(Self(file.limits))
     }
@@ -108,7 +109,8 @@ impl Limit {
         let refilled =
             |bucket: Bucket| bucket.tokens + now.duration_since(bucket.counted_at).as_secs_f64().max(0.0) * f64::from(self.qps);
         let tokens = known.map_or(burst, refilled).min(burst);
-        if buckets.recent.len() >= if self.cache_size == 0 { DEFAULT_CACHE_SIZE } else { self.cache_size } {
+        let cache_size = if self.cache_size == 0 { DEFAULT_CACHE_SIZE } else { self.cache_size };
+        if buckets.recent.len() >= cache_size {
             buckets.older = std::mem::take(&mut buckets.recent);
         }
         let has_token = tokens >= 1.0;
@@ -128,7 +130,10 @@ impl Plugin for EventRateLimit {
     }
 
     async fn validate(&self, write: &WriteRequest<'_>, draft: &Draft<'_>) -> Result<TransactionExtras, Status> {
-        for limit in self.limits.get().0.iter().filter(|_| !write.is_dry_run) {
+        if write.is_dry_run {
+            return Ok(TransactionExtras::default());
+        }
+        for limit in &self.limits.get().0 {
             let key = limit.key(write, &draft.object);
             if !limit.take_token(&key, write.objects.now()) {
                 let why = format!("Too many requests: limit reached on type {:?} for key {key}", limit.r#type);

@@ -18,6 +18,7 @@ use trireme_schema::json::Json;
 
 use crate::{
     admission::{
+        config_error::PluginConfigError,
         config_file::load_plugin,
         plan_error::PlanError,
         plugin::{Draft, Plugin, WriteRequest},
@@ -32,7 +33,7 @@ use crate::{
 
 const AUDIT_PREFIX: &str = "imagepolicywebhook.image-policy.k8s.io/";
 const FAILED_OPEN_ANNOTATION: &str = "alpha.image-policy.k8s.io/failed-open";
-const TTL_LIMIT_SECONDS: i64 = 1800;
+pub const TTL_LIMIT_SECONDS: i64 = 1800;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -79,9 +80,9 @@ impl ImagePolicy {
         let dir = path.parent().unwrap_or(path).to_owned();
         load_plugin(files, path, "ImagePolicyWebhook", move |PluginFile { image_policy: fields }| {
             let webhook = KubeconfigWebhook::load(&dir.join(&fields.kube_config_file), &WatchedFiles::default());
-            let mut webhook = webhook.map_err(|error| format!("kubeConfigFile: {error}"))?;
+            let mut webhook = webhook.map_err(PluginConfigError::ImagePolicyKubeconfig)?;
             if fields.retry_backoff > 0 {
-                webhook.first_retry_pause = Duration::from_millis(fields.retry_backoff.into());
+                webhook.first_retry_delay = Duration::from_millis(fields.retry_backoff.into());
             }
             let accepted_ttl = time_to_live("allowTTL", fields.allow_seconds, 300)?;
             let refused_ttl = time_to_live("denyTTL", fields.deny_seconds, 30)?;
@@ -91,12 +92,12 @@ impl ImagePolicy {
     }
 }
 
-fn time_to_live(field: &str, seconds: i64, default_seconds: u64) -> Result<Duration, String> {
+fn time_to_live(field: &'static str, seconds: i64, default_seconds: u64) -> Result<Duration, PluginConfigError> {
     match seconds {
         -1 => Ok(Duration::ZERO),
         0 => Ok(Duration::from_secs(default_seconds)),
         1..=TTL_LIMIT_SECONDS => Ok(Duration::from_secs(seconds.unsigned_abs())),
-        _ => Err(format!("{field} must be from 1 to {TTL_LIMIT_SECONDS} seconds, or -1 for no cache")),
+        _ => Err(PluginConfigError::ImagePolicyTtl { field }),
     }
 }
 

@@ -10,7 +10,10 @@ use trireme_primitives::names;
 use trireme_schema::json::Json;
 
 use crate::{
-    admission::plugin::{Draft, Plugin, WriteRequest},
+    admission::{
+        config_error::PluginConfigError,
+        plugin::{Draft, Plugin, WriteRequest},
+    },
     objects::target::TransactionExtras,
     watched_file::WatchedFile,
 };
@@ -31,10 +34,13 @@ pub struct NodeSelectorFile {
 pub struct NodeSelectors(BTreeMap<String, Labels>);
 
 impl NodeSelectors {
-    pub fn new(file: NodeSelectorFile) -> Result<Self, String> {
-        let read =
-            |(name, text): (String, String)| parse(&text).map_err(|why| format!("{name}: {why}")).map(|labels| (name, labels));
-        file.pod_node_selector_plugin_config.into_iter().map(read).collect::<Result<_, _>>().map(Self)
+    pub fn new(file: NodeSelectorFile) -> Result<Self, PluginConfigError> {
+        let mut selectors = BTreeMap::new();
+        for (namespace, text) in file.pod_node_selector_plugin_config {
+            let labels = parse(&text).map_err(|error| PluginConfigError::NodeSelector { namespace: namespace.clone(), error })?;
+            selectors.insert(namespace, labels);
+        }
+        Ok(Self(selectors))
     }
 
     pub fn is_empty(&self) -> bool {
@@ -42,15 +48,24 @@ impl NodeSelectors {
     }
 }
 
-/// `a=b,c=d`
-fn parse(text: &str) -> Result<Labels, String> {
-    let label = |part: &str| {
-        let (key, value) = part.split_once('=')?;
-        let is_valid = names::is_qualified_name(key.trim()).is_empty() && names::is_label_value(value.trim()).is_empty();
-        is_valid.then(|| (key.trim().to_owned(), value.trim().to_owned()))
-    };
-    let parts = text.split(',').filter(|_| !text.is_empty());
-    parts.map(|part| label(part).ok_or_else(|| format!("invalid selector: [{part}]; write labels such as `a=b,c=d`"))).collect()
+#[derive(Debug, thiserror::Error)]
+#[error("invalid selector: [{part}]; write labels such as `a=b,c=d`")]
+pub struct InvalidSelector {
+    part: String,
+}
+
+/// Parses a selector such as `a=b,c=d`.
+fn parse(text: &str) -> Result<Labels, InvalidSelector> {
+    if text.is_empty() {
+        return Ok(Labels::new());
+    }
+    text.split(',').map(|part| parse_label(part).ok_or_else(|| InvalidSelector { part: part.to_owned() })).collect()
+}
+
+fn parse_label(part: &str) -> Option<(String, String)> {
+    let (key, value) = part.split_once('=')?;
+    let is_valid = names::is_qualified_name(key.trim()).is_empty() && names::is_label_value(value.trim()).is_empty();
+    is_valid.then(|| (key.trim().to_owned(), value.trim().to_owned()))
 }
 
 pub struct PodNodeSelector {
@@ -58,8 +73,8 @@ pub struct PodNodeSelector {
 }
 
 impl PodNodeSelector {
-    /// The selector of the pod's namespace, unless that of the pod contradicts it.
-    fn of_namespace(&self, write: &WriteRequest<'_>, pod: &Value) -> Result<Labels, Status> {
+    /// The selector of the pod's namespace, unless the pod's own selector contradicts it.
+    fn namespace_selector(&self, write: &WriteRequest<'_>, pod: &Value) -> Result<Labels, Status> {
         let namespace = write.objects.cached(BuiltIn::Namespaces, write.target.namespace.as_deref().unwrap_or_default());
         let labels =
             match namespace.map(|namespace| namespace.value()).unwrap_or_default().at("metadata.annotations").get(ANNOTATION) {
@@ -83,7 +98,7 @@ impl Plugin for PodNodeSelector {
 
     async fn mutate(&self, write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
         if draft.old.is_none() {
-            for (key, value) in self.of_namespace(write, &draft.object)? {
+            for (key, value) in self.namespace_selector(write, &draft.object)? {
                 draft.object.set_entry("spec.nodeSelector", &key, value);
             }
         }
@@ -94,7 +109,7 @@ impl Plugin for PodNodeSelector {
         if draft.old.is_some() {
             return Ok(TransactionExtras::default());
         }
-        self.of_namespace(write, &draft.object)?;
+        self.namespace_selector(write, &draft.object)?;
         let selectors = self.selectors.get();
         let allowed = write.target.namespace.as_ref().and_then(|name| selectors.0.get(name)).filter(|labels| !labels.is_empty());
         let is_allowed =

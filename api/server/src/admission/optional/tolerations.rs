@@ -9,10 +9,15 @@ use trireme_kinds::{
     registry::{Part, Resource},
     status::{Reason, Status},
 };
-use trireme_schema::{json::Json, normalize::normalize, types};
+use trireme_schema::{
+    json::Json,
+    normalize::{TypeError, normalize},
+    types,
+};
 
 use crate::{
     admission::{
+        config_error::PluginConfigError,
         config_file::check_type,
         plugin::{Draft, Plugin, WriteRequest},
     },
@@ -41,7 +46,7 @@ pub struct TolerationLists {
 }
 
 impl TolerationLists {
-    pub fn new(file: TolerationFile) -> Result<Self, String> {
+    pub fn new(file: TolerationFile) -> Result<Self, PluginConfigError> {
         check_type([&file.api_version, &file.kind], ["podtolerationrestriction.admission.k8s.io/v1", "Configuration"])?;
         Ok(Self { default: decode(file.default.unwrap_or_default())?, allowed: decode(file.whitelist.unwrap_or_default())? })
     }
@@ -51,24 +56,35 @@ impl TolerationLists {
     }
 }
 
-fn decode(mut tolerations: Vec<Value>) -> Result<Vec<Value>, String> {
+/// Why a list of tolerations in the settings or in an annotation is invalid.
+#[derive(Debug, thiserror::Error)]
+pub enum TolerationsError {
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error(transparent)]
+    Type(#[from] TypeError),
+    #[error("a toleration has no field {0:?}")]
+    UnknownField(String),
+}
+
+fn decode(mut tolerations: Vec<Value>) -> Result<Vec<Value>, TolerationsError> {
     let toleration_type = types::named("core.v1.Toleration").unwrap_or_default();
     for toleration in &mut tolerations {
-        if let Some(unknown) = normalize(&toleration_type, toleration).map_err(|error| error.0)?.first() {
-            return Err(format!("a toleration has no field {unknown:?}"));
+        if let Some(unknown) = normalize(&toleration_type, toleration)?.first() {
+            return Err(TolerationsError::UnknownField(unknown.clone()));
         }
     }
     Ok(tolerations)
 }
 
 /// `None` if the namespace lacks the annotation.
-fn of_namespace(write: &WriteRequest<'_>, annotation: &str) -> Result<Option<Vec<Value>>, Status> {
+fn annotated_tolerations(write: &WriteRequest<'_>, annotation: &str) -> Result<Option<Vec<Value>>, Status> {
     let namespace = write.objects.cached(BuiltIn::Namespaces, write.target.namespace.as_deref().unwrap_or_default());
     let namespace = namespace.map(|namespace| namespace.value()).unwrap_or_default();
     let list = match namespace.at("metadata.annotations")[annotation].as_str() {
         None => return Ok(None),
         Some("") => Ok(Vec::new()),
-        Some(text) => serde_json::from_str(text).map_err(|error| error.to_string()).and_then(decode),
+        Some(text) => serde_json::from_str(text).map_err(TolerationsError::Json).and_then(decode),
     };
     list.map(Some).map_err(|why| Status::internal(format!("the namespace's {annotation}: {why}")))
 }
@@ -102,7 +118,7 @@ pub struct PodTolerationRestriction {
     pub lists: WatchedFile<TolerationLists>,
 }
 
-/// Each is compared with each.
+/// Each toleration of a pod is compared with every other one, which takes quadratic time.
 const TOLERATIONS_LIMIT: usize = 256;
 
 #[async_trait]
@@ -113,7 +129,7 @@ impl Plugin for PodTolerationRestriction {
 
     async fn mutate(&self, write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
         let mut added = match (draft.old, draft.part) {
-            (None, _) => of_namespace(write, DEFAULT_ANNOTATION)?.unwrap_or_else(|| self.lists.get().default.clone()),
+            (None, _) => annotated_tolerations(write, DEFAULT_ANNOTATION)?.unwrap_or_else(|| self.lists.get().default.clone()),
             (_, Part::Main) => Vec::new(),
             _ => return Ok(()),
         };
@@ -136,7 +152,7 @@ impl Plugin for PodTolerationRestriction {
         if draft.part != Part::Main {
             return Ok(TransactionExtras::default());
         }
-        let own = of_namespace(write, ALLOWED_ANNOTATION)?;
+        let own = annotated_tolerations(write, ALLOWED_ANNOTATION)?;
         let scope = if own.is_some() { "namespace" } else { "cluster" };
         let allowed = own.unwrap_or_else(|| self.lists.get().allowed.clone());
         let is_allowed = |toleration: &Value| allowed.is_empty() || allowed.iter().any(|wide| covers(wide, toleration));

@@ -11,7 +11,10 @@ use trireme_schema::json::Json;
 
 use super::policy::{LABEL_PREFIX, Policy};
 use crate::{
-    admission::config_file::{check_type, load_plugin},
+    admission::{
+        config_error::PluginConfigError,
+        config_file::{check_type, load_plugin},
+    },
     watched_file::{FileError, WatchedFile, WatchedFiles},
 };
 
@@ -53,19 +56,22 @@ impl PodSecurityConfig {
         load_plugin(files, path, "PodSecurity", Self::new)
     }
 
-    fn new(file: PluginFile) -> Result<Self, String> {
+    fn new(file: PluginFile) -> Result<Self, PluginConfigError> {
         check_type([&file.api_version, &file.kind], ["pod-security.admission.config.k8s.io/v1", "PodSecurityConfiguration"])?;
         let given = file.defaults.unwrap_or_default();
         let exemptions = file.exemptions.unwrap_or_default();
         let is_known = |key: &str| matches!(key.strip_suffix("-version").unwrap_or(key), "enforce" | "audit" | "warn");
         if let Some(key) = given.keys().find(|key| !is_known(key)) {
-            return Err(format!("defaults.{key} is unknown; use enforce, audit or warn, or one of them with -version"));
+            return Err(PluginConfigError::UnknownPodSecurityDefault { key: key.clone() });
         }
         if [&exemptions.usernames, &exemptions.namespaces, &exemptions.runtime_classes].iter().any(|names| names.contains("")) {
-            return Err("exemptions: a name must not be empty".to_owned());
+            return Err(PluginConfigError::EmptyPodSecurityExemption);
         }
         let value = |label: &str| given.get(label.strip_prefix(LABEL_PREFIX)?).map(String::as_str).filter(|it| !it.is_empty());
         let (defaults, errors) = Policy::default().overridden(value, |label| label.replace(LABEL_PREFIX, "defaults."));
-        errors.first().map_or(Ok(Self { defaults, exemptions }), |error| Err(error.to_string()))
+        match errors.into_iter().next() {
+            Some(error) => Err(PluginConfigError::InvalidPodSecurityDefault(error)),
+            None => Ok(Self { defaults, exemptions }),
+        }
     }
 }

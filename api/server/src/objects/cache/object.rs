@@ -28,7 +28,7 @@ const FORMS_LIMIT: usize = 4;
 /// The objects of a resource by their path (`default/web`), in the order of their keys. Cloning is cheap.
 pub type ObjectMap = OrdMap<Arc<str>, Arc<CachedObject>>;
 
-/// An object at one revision. Each of its forms is made once, and all answers share it.
+/// An object at one revision. Each of its forms is made once, and all responses share it.
 #[derive(Debug)]
 pub struct CachedObject {
     /// The object's path below the resource: `default/web` or `node-1`.
@@ -51,7 +51,7 @@ enum OtherForm {
     Converted(Arc<Conversion>),
 }
 
-/// The place for an object in another version, which a webhook makes.
+/// The slot for an object in another version, which a webhook makes.
 #[derive(Debug, Default)]
 pub struct Conversion {
     /// Held while the webhook is called, so that many watchers of one change cause one call.
@@ -79,6 +79,16 @@ pub struct ObjectReader {
     projection: Projection,
 }
 
+/// Why a stored value cannot become a cached object.
+#[derive(Debug, thiserror::Error)]
+pub enum MalformedObject {
+    /// Holds the message of the parser.
+    #[error("{0}")]
+    Unparsable(String),
+    #[error("it has no metadata object")]
+    NoMetadata,
+}
+
 impl ObjectReader {
     /// `None` for a kind that is not stored.
     pub fn new(resource: Arc<Resource>) -> Option<Self> {
@@ -91,19 +101,23 @@ impl ObjectReader {
 
     /// # Errors
     /// When the bytes are no JSON object with metadata.
-    pub fn read(&self, path: &str, stored: &[u8], revision: Revision) -> Result<CachedObject, String> {
+    pub fn read(&self, path: &str, stored: &[u8], revision: Revision) -> Result<CachedObject, MalformedObject> {
         let (value, spliced) = if self.resource.is_custom() {
             // The schema may have changed since the object was stored, so it is pruned and gets defaults again. An object of a
             // version that the CRD no longer has is converted when it is read.
-            let value = form::parse(stored).map_err(|status| status.message)?;
+            let value = form::parse(stored).map_err(|status| MalformedObject::Unparsable(status.message))?;
             let api_version = value["apiVersion"].text().to_owned();
-            let value = self.resource.behaviour.convert(value, &api_version).or_else(|why| form::parse(stored).or(Err(why)))?;
+            let value = match self.resource.behaviour.convert(value, &api_version) {
+                Ok(converted) => converted,
+                Err(why) => form::parse(stored).map_err(|_| MalformedObject::Unparsable(why.to_string()))?,
+            };
             let spliced = splice_revision(&form::to_json(&value), revision);
             (value, spliced)
         } else {
-            (self.projection.parse(stored).map_err(|error| error.to_string())?, splice_revision(stored, revision))
+            let value = self.projection.parse(stored).map_err(|error| MalformedObject::Unparsable(error.to_string()))?;
+            (value, splice_revision(stored, revision))
         };
-        let (json, digits) = spliced.ok_or("it has no metadata object")?;
+        let (json, digits) = spliced.ok_or(MalformedObject::NoMetadata)?;
         Ok(CachedObject { path: path.into(), revision, json, digits, summary: self.summary(&value), forms: Mutex::default() })
     }
 
@@ -214,7 +228,7 @@ impl CachedObject {
         Ok(bytes)
     }
 
-    /// The place for this object in the version of `resource`, whose kind has a conversion webhook.
+    /// The slot for this object in the version of `resource`, whose kind has a conversion webhook.
     pub fn conversion(&self, resource: &Arc<Resource>) -> Arc<Conversion> {
         let mut forms = self.forms.lock();
         if let Some(OtherForm::Converted(known)) = forms.of(resource).next() {

@@ -19,6 +19,17 @@ pub const KEY_NAME_LIMIT_BYTES: usize = 253;
 /// All other first segments without a dot belong to allocations and markers, which are no objects.
 const GROUPS_WITHOUT_DOT: [&str; 5] = ["core", "apps", "autoscaling", "batch", "policy"];
 
+/// Why a stored value cannot be read. The messages say what the administrator has to do.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DecryptError {
+    #[error("it is not encrypted; add `identity: {{}}` as the last provider in --encryption-provider-config")]
+    NotEncrypted,
+    #[error("it was written with another secret for the key {key:?}, or changed through the etcd API")]
+    WrongSecret { key: String },
+    #[error("it needs the key {key:?}; add that to --encryption-provider-config")]
+    UnknownKey { key: String },
+}
+
 #[derive(Clone)]
 pub enum Provider {
     Identity,
@@ -108,27 +119,30 @@ impl Providers {
     }
 
     /// The plain text of a value; `None` if that is the value itself.
-    ///
-    /// # Errors
-    /// What the administrator has to do.
-    pub fn decrypt(&self, storage_key: &[u8], stored: &[u8]) -> Result<Option<Vec<u8>>, String> {
+    pub fn decrypt(&self, storage_key: &[u8], stored: &[u8]) -> Result<Option<Vec<u8>>, DecryptError> {
         // Deletions and reads of keys have empty values.
         if stored.is_empty() || self.0.is_empty() && !is_encrypted(stored) {
             return Ok(None);
         }
         let Some(segment) = object_segment(storage_key) else { return Ok(None) };
         let providers = self.of_segment(segment);
-        let name = key_name(stored);
-        let decrypted = providers.iter().find_map(|provider| match provider {
-            Provider::Identity => (!is_encrypted(stored)).then_some(None),
-            Provider::AesGcm(key) => key.decrypt(storage_key, stored).map(Some),
-        });
-        decrypted.ok_or_else(|| match name {
-            IDENTITY => "it is not encrypted; add `identity: {}` as the last provider in --encryption-provider-config".to_owned(),
-            _ if providers.iter().any(|provider| provider.name() == name) => {
-                format!("it was written with another secret for the key {name:?}, or changed through the etcd API")
+        for provider in providers {
+            match provider {
+                Provider::Identity if !is_encrypted(stored) => return Ok(None),
+                Provider::Identity => {}
+                Provider::AesGcm(key) => {
+                    if let Some(plain) = key.decrypt(storage_key, stored) {
+                        return Ok(Some(plain));
+                    }
+                }
             }
-            _ => format!("it needs the key {name:?}; add that to --encryption-provider-config"),
+        }
+        Err(match key_name(stored) {
+            IDENTITY => DecryptError::NotEncrypted,
+            name if providers.iter().any(|provider| provider.name() == name) => {
+                DecryptError::WrongSecret { key: name.to_owned() }
+            }
+            name => DecryptError::UnknownKey { key: name.to_owned() },
         })
     }
 }

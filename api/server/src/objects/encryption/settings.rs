@@ -7,9 +7,9 @@ use prometheus_client::{collector::Collector, encoding::DescriptorEncoder, metri
 use tokio::sync::watch;
 
 use super::{
-    config_file,
+    config_file::{self, EncryptionConfigError},
     key_usage::KeyUsage,
-    providers::{IDENTITY, Provider, Providers},
+    providers::{DecryptError, IDENTITY, Provider, Providers},
 };
 use crate::watched_file::{FileError, WatchedFile, WatchedFiles};
 
@@ -42,7 +42,7 @@ impl Encryption {
         let usage = encryption.usage.clone();
         let is_stalled = encryption.is_stalled.clone();
         let mut in_force = Providers::default();
-        let providers = files.load(path, move |text| {
+        let providers = files.load(path, move |text| -> Result<Providers, EncryptionConfigError> {
             let next = config_file::parse(text)?;
             // A stalled master may have a wrong secret, which it must be able to replace.
             if !*is_stalled.borrow() {
@@ -61,22 +61,19 @@ impl Encryption {
 
     /// # Errors
     /// What the administrator has to do.
-    pub fn decrypt(&self, storage_key: &[u8], stored: &[u8]) -> Result<Vec<u8>, String> {
+    pub fn decrypt(&self, storage_key: &[u8], stored: &[u8]) -> Result<Vec<u8>, DecryptError> {
         Ok(self.providers.get().decrypt(storage_key, stored)?.unwrap_or_else(|| stored.to_vec()))
     }
 }
 
 /// Refuses a change after which objects could no longer be read.
-fn check_keeps_used_keys(in_force: &Providers, next: &Providers, usage: &KeyUsage) -> Result<(), String> {
+fn check_keeps_used_keys(in_force: &Providers, next: &Providers, usage: &KeyUsage) -> Result<(), EncryptionConfigError> {
     for ((segment, name), count) in usage.counts() {
         let has_name = |provider: &&Provider| provider.name() == name;
         let is_kept =
             |old: &Provider| next.of_segment(&segment).iter().filter(has_name).any(|new| new.fingerprint() == old.fingerprint());
         if !in_force.of_segment(&segment).iter().filter(has_name).all(is_kept) {
-            let resource = resource_name(&segment);
-            return Err(format!(
-                "{count} {resource} are stored with {name:?}; keep it in the file, unchanged, until they are rewritten"
-            ));
+            return Err(EncryptionConfigError::KeyInUse { count, resource: resource_name(&segment), key: name.clone() });
         }
     }
     Ok(())

@@ -17,7 +17,7 @@ use trireme_storage::{
 
 use super::{
     Encryption,
-    providers::{Providers, is_encrypted},
+    providers::{DecryptError, Providers, is_encrypted},
 };
 
 /// Clients must not learn the name of the object.
@@ -28,7 +28,7 @@ pub struct EncryptedStore {
     inner: Arc<dyn Store>,
     encryption: Encryption,
     /// The storage key and the error that were logged last. Readers retry, and would repeat the line.
-    last_logged: Arc<Mutex<(String, String)>>,
+    last_logged: Arc<Mutex<Option<(String, DecryptError)>>>,
 }
 
 impl EncryptedStore {
@@ -63,12 +63,13 @@ impl EncryptedStore {
 
     /// As [`Providers::decrypt`].
     fn plain_text(&self, storage_key: &[u8], stored: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
-        self.encryption.providers.get().decrypt(storage_key, stored).map_err(|why| {
-            let failure = (String::from_utf8_lossy(storage_key).into_owned(), why);
+        self.encryption.providers.get().decrypt(storage_key, stored).map_err(|error| {
+            let key = String::from_utf8_lossy(storage_key).into_owned();
+            let failure = (key, error);
             let mut last_logged = self.last_logged.lock();
-            if *last_logged != failure {
-                tracing::error!(key = failure.0, error = failure.1, "failed to decrypt a stored object");
-                *last_logged = failure;
+            if last_logged.as_ref() != Some(&failure) {
+                tracing::error!(key = failure.0, error = failure.1.to_string(), "failed to decrypt a stored object");
+                *last_logged = Some(failure);
             }
             StoreError::Failed(UNREADABLE.to_owned())
         })
@@ -84,12 +85,15 @@ impl EncryptedStore {
     }
 
     fn decrypt_result(&self, result: &mut TransactionResult) -> Result<(), StoreError> {
-        result.responses.iter_mut().try_for_each(|response| match response {
-            OperationResult::Put { previous } => self.decrypt(previous),
-            OperationResult::Delete { previous, .. } => self.decrypt(previous),
-            OperationResult::Range(range) => self.decrypt(&mut range.key_values),
-            OperationResult::Transaction(nested) => self.decrypt_result(nested),
-        })
+        for response in &mut result.responses {
+            match response {
+                OperationResult::Put { previous } => self.decrypt(previous)?,
+                OperationResult::Delete { previous, .. } => self.decrypt(previous)?,
+                OperationResult::Range(range) => self.decrypt(&mut range.key_values)?,
+                OperationResult::Transaction(nested) => self.decrypt_result(nested)?,
+            }
+        }
+        Ok(())
     }
 
     fn encrypted(&self, mut transaction: Transaction) -> Result<Transaction, StoreError> {

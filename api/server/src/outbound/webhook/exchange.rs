@@ -1,7 +1,7 @@
 //! HTTP/1.1 and TLS for the requests to webhooks and identity providers.
 
 use std::{
-    io::Read,
+    io::{self, Read},
     net::SocketAddr,
     sync::{Arc, LazyLock},
     time::Duration,
@@ -76,9 +76,9 @@ pub async fn exchange<C: Into<Connected>>(
     let limit = REQUEST_LIMIT_BYTES + 2 * request.body().len();
     // The webhook may be closing an idle connection right now, so a new one gets the second try.
     let (sender, response) = if let Some(idle) = client.take_idle(pod)
-        && let Ok(answered) = send(idle, request.clone()).await
+        && let Ok(sent) = send(idle, request.clone()).await
     {
-        answered
+        sent
     } else {
         let connected: Connected = connect.await?.into();
         pod = connected.pod;
@@ -126,21 +126,36 @@ pub fn port(url: &Uri) -> u16 {
     url.port_u16().unwrap_or(if url.scheme_str() == Some("http") { 80 } else { 443 })
 }
 
+/// Why there is no TCP connection to a server. The messages are worded as in Go.
+#[derive(Debug, thiserror::Error)]
+pub enum ConnectError {
+    #[error("dial tcp {host}:{port}: {error}")]
+    Dial { host: String, port: u16, error: io::Error },
+    #[error("HTTPS_PROXY is not the URL of an HTTP proxy, such as http://proxy:3128")]
+    ProxyScheme,
+    #[error("proxyconnect tcp: {0}")]
+    DialProxy(Box<Self>),
+    #[error("proxyconnect tcp: {proxy}: {error}")]
+    Tunnel { proxy: String, error: io::Error },
+}
+
 /// Uses the machine's `HTTPS_PROXY`, unless its `NO_PROXY` has the server.
-pub async fn dial(dialer: &WebhookClients, url: &Uri) -> Result<TcpConnection, String> {
+pub async fn dial(dialer: &WebhookClients, url: &Uri) -> Result<TcpConnection, ConnectError> {
     static PROXIES: LazyLock<Proxies> = LazyLock::new(|| Proxies { http: String::new(), ..Proxies::from_environment() });
     let Some(proxy) = PROXIES.for_url(url) else { return dial_directly(dialer, url).await };
     if proxy.uri().scheme_str() != Some("http") {
-        return Err("HTTPS_PROXY is not the URL of an HTTP proxy, such as http://proxy:3128".to_owned());
+        return Err(ConnectError::ProxyScheme);
     }
-    let stream = dial_directly(dialer, proxy.uri()).await.map_err(|why| format!("proxyconnect tcp: {why}"))?;
-    proxies::tunnel(stream, &proxy, url).await.map_err(|why| format!("proxyconnect tcp: {}: {why}", host(proxy.uri())))
+    let stream = dial_directly(dialer, proxy.uri()).await.map_err(|error| ConnectError::DialProxy(Box::new(error)))?;
+    proxies::tunnel(stream, &proxy, url)
+        .await
+        .map_err(|error| ConnectError::Tunnel { proxy: host(proxy.uri()).to_owned(), error })
 }
 
-pub async fn dial_directly(dialer: &WebhookClients, url: &Uri) -> Result<TcpConnection, String> {
+pub async fn dial_directly(dialer: &WebhookClients, url: &Uri) -> Result<TcpConnection, ConnectError> {
     let host = host(url);
     let port = port(url);
-    dialer.dial(host, port).await.map_err(|why| format!("dial tcp {host}:{port}: {why}"))
+    dialer.dial(host, port).await.map_err(|error| ConnectError::Dial { host: host.to_owned(), port, error })
 }
 
 pub async fn start(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Result<Sender, BoxError> {
@@ -156,7 +171,7 @@ pub async fn start_tls(
     start(lenient_end::wrap(tls.connect(name, stream).await.map_err(|why| format!("tls: {}", tls::explain(why)))?)).await
 }
 
-/// Trusts the authorities in PEM, or those of the machine if `bundle` is empty.
+/// Trusts the CAs in PEM, or the machine's CAs if `bundle` is empty.
 pub fn trusting(bundle: &[u8]) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, BoxError> {
     let roots = if bundle.is_empty() { Roots::of_machine() } else { Arc::new(Roots::from_pem(&String::from_utf8_lossy(bundle))) };
     if !bundle.is_empty() && roots.is_empty() {

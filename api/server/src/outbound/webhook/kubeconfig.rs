@@ -8,6 +8,7 @@ use rustls::{ClientConfig, sign::SingleCertAndKey};
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 use trireme_schema::{json::Json, normalize::decode_base64};
+use trireme_text::yaml;
 use trireme_transport::unverified_tls;
 use trireme_x509::private_key;
 
@@ -20,19 +21,19 @@ use super::{
 use crate::{
     http::body::BoxError,
     watched_file,
-    watched_file::{FileError, WatchedFile, WatchedFiles},
+    watched_file::{FileError, FileProblem, WatchedFile, WatchedFiles},
 };
 
 /// For all tries together.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(100);
+const FIRST_RETRY_DELAY: Duration = Duration::from_millis(100);
 const UNSUPPORTED: [&str; 4] = ["exec", "auth-provider", "password", "proxy-url"];
 
 pub struct KubeconfigWebhook {
     url: Uri,
     pub(crate) server_name: String,
-    /// The second and last one is four times as long.
-    pub(crate) first_retry_pause: Duration,
+    /// The delay before the second and last retry is four times as long.
+    pub(crate) first_retry_delay: Duration,
     skips_verification: bool,
     // These four are empty if the kubeconfig has none.
     ca: WatchedFile<String>,
@@ -48,11 +49,12 @@ impl KubeconfigWebhook {
     /// # Errors
     /// When one of the files is missing or invalid.
     pub fn load(path: &Path, files: &WatchedFiles) -> Result<Self, FileError> {
-        Self::parse(path, files).map_err(|why| FileError { path: path.to_owned(), why: why.to_string() })
+        Self::parse(path, files)
+            .map_err(|why| FileError { path: path.to_owned(), problem: FileProblem::Invalid(why.to_string()) })
     }
 
     fn parse(path: &Path, files: &WatchedFiles) -> Result<Self, BoxError> {
-        let config: Value = watched_file::parse_yaml(&watched_file::read(path)?)?;
+        let config: Value = yaml::from_str(&watched_file::read(path)?)?;
         let context = entry(&config, "context", &config["current-context"]);
         let cluster = entry(&config, "cluster", &context["cluster"]);
         let user = entry(&config, "user", &context["user"]);
@@ -64,7 +66,7 @@ impl KubeconfigWebhook {
         let file_or = |file: &Value, inline: String| match file.text() {
             name if name.is_empty() || !inline.is_empty() => Ok(WatchedFile::fixed(inline)),
             name => files.load(&path.with_file_name(name), |text| match text.trim() {
-                "" => Err("the file is empty".to_owned()),
+                "" => Err("the file is empty"),
                 text => Ok(text.to_owned()),
             }),
         };
@@ -79,7 +81,7 @@ impl KubeconfigWebhook {
                 .unwrap_or(exchange::host(&url))
                 .to_owned(),
             url,
-            first_retry_pause: FIRST_RETRY_PAUSE,
+            first_retry_delay: FIRST_RETRY_DELAY,
             skips_verification: cluster["insecure-skip-tls-verify"].flag(),
             ca: pem(cluster, "certificate-authority")?,
             certificate: pem(user, "client-certificate")?,
@@ -109,17 +111,17 @@ impl KubeconfigWebhook {
     /// Sends JSON, and returns the body of a 2xx response. It retries failures that may pass. The caller limits concurrent calls.
     pub(crate) async fn post(&self, body: Bytes) -> Result<Bytes, BoxError> {
         let tries = async {
-            for pause in [self.first_retry_pause, 4 * self.first_retry_pause] {
+            for delay in [self.first_retry_delay, 4 * self.first_retry_delay] {
                 let error = match self.post_once(body.clone()).await {
                     Ok(response) => return Ok(response),
                     Err(error) => error,
                 };
                 let refused: Option<&Refused> = error.downcast_ref();
-                let pause = pause.max(refused.and_then(|refused| refused.retry_after).unwrap_or_default());
-                if !refused.is_none_or(Refused::is_temporary) || pause >= CALL_TIMEOUT {
+                let delay = delay.max(refused.and_then(|refused| refused.retry_after).unwrap_or_default());
+                if !refused.is_none_or(Refused::is_temporary) || delay >= CALL_TIMEOUT {
                     return Err(error);
                 }
-                sleep(pause).await;
+                sleep(delay).await;
             }
             self.post_once(body.clone()).await
         };

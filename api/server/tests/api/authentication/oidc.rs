@@ -123,7 +123,7 @@ async fn errors_in_the_configuration_name_the_field_in_one_line() {
         ("claimValidationRules: [{claim: a, expression: 'true'}]", "claimValidationRules[0]"),
         ("userValidationRules: [{expression: user.username}]", "must evaluate to bool"),
     ] {
-        let error = AuthenticationFile::parser()(&provider.configuration(changes)).err().expect(changes);
+        let error = AuthenticationFile::parser()(&provider.configuration(changes)).err().expect(changes).to_string();
         assert!(error.contains(expected) && !error.contains('\n'), "{changes}: {error}");
     }
 }

@@ -34,7 +34,7 @@ async fn tokens_follow_their_file_unless_it_has_an_error() {
 #[test]
 fn errors_name_the_line_but_not_the_token() {
     for line in ["s3cret,ann", "s3cret,,1", "s3cret,ann,1,\"dev", "s3cret,a\"n\"n,1"] {
-        let error = TokenFile::parse(&format!("a,b,c\n{line}")).err().expect(line);
+        let error = TokenFile::parse(&format!("a,b,c\n{line}")).err().expect(line).to_string();
         assert!(error.starts_with("line 2 ") && !error.contains("s3cret"), "{error}");
     }
 }

@@ -3,10 +3,13 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use trireme_cel::{Field, ListKind, Output, Program, ResultType, Type};
+use trireme_cel::{EvalError, Field, ListKind, Output, Program, ResultType, Type};
 use trireme_primitives::names;
 
-use super::format::{ExtraMapping, JwtAuthenticator, MappingFields};
+use super::{
+    errors::{ClaimsError, IssuerConfigError, MappingError},
+    format::{ExtraMapping, JwtAuthenticator, MappingFields},
+};
 use crate::caller::user::{CREDENTIAL_ID, UserInfo};
 
 /// For one expression: Kubernetes' `PerCallLimit`.
@@ -23,14 +26,13 @@ pub struct ClaimRules {
 }
 
 impl ClaimRules {
-    /// An error starts with the path of the wrong field.
-    pub fn compile(fields: &JwtAuthenticator) -> Result<Self, String> {
+    pub fn compile(fields: &JwtAuthenticator) -> Result<Self, IssuerConfigError> {
         let mappings = &fields.claim_mappings;
         let username = Mapping::compile("username", &mappings.username)?;
         let mut rules = Self {
             required: Vec::new(),
             claim_conditions: Vec::new(),
-            username: username.ok_or("claimMappings.username: give `claim` or `expression`")?,
+            username: username.ok_or(IssuerConfigError::NoUsername)?,
             groups: Mapping::compile("groups", &mappings.groups)?,
             uid: Mapping::compile("uid", &mappings.uid)?,
             extra: compile_extra(&mappings.extra)?,
@@ -41,7 +43,7 @@ impl ClaimRules {
             match [&rule.claim, &rule.required_value, &rule.expression, &rule.message].map(String::as_str) {
                 ["", "", source, message] => rules.claim_conditions.push(Condition::compile(&path, source, message, claims())?),
                 [claim, value, "", ""] if !claim.is_empty() => rules.required.push((claim.to_owned(), value.to_owned())),
-                _ => return Err(format!("{path}: give either `claim` and `requiredValue`, or `expression` and `message`")),
+                _ => return Err(IssuerConfigError::MixedValidationRule { path }),
             }
         }
         for (index, rule) in fields.user_validation_rules.iter().enumerate() {
@@ -49,7 +51,7 @@ impl ClaimRules {
             rules.user_conditions.push(Condition::compile(&path, &rule.expression, &rule.message, user())?);
         }
         if rules.username.uses("email") && !rules.uses("email_verified") {
-            return Err("claimMappings.username: with claims.email, a rule must also check claims.email_verified".to_owned());
+            return Err(IssuerConfigError::UnverifiedEmail);
         }
         Ok(rules)
     }
@@ -59,40 +61,49 @@ impl ClaimRules {
             || self.claim_conditions.iter().any(|condition| condition.program.uses_field(claim))
     }
 
-    pub fn user(&self, claims: &Value) -> Result<UserInfo, String> {
+    pub fn user(&self, claims: &Value) -> Result<UserInfo, ClaimsError> {
         if let Some((claim, _)) = self.required.iter().find(|(claim, value)| claims[claim] != *value) {
-            return Err(format!("required claim {claim} is missing or has a different value"));
+            return Err(ClaimsError::RequiredClaim { claim: claim.clone() });
         }
-        self.claim_conditions.iter().try_for_each(|condition| condition.check(claims))?;
+        for condition in &self.claim_conditions {
+            condition.check(claims)?;
+        }
         let is_by_email = matches!(&self.username, Mapping::Claim { name, .. } if name == "email");
         if is_by_email && claims.get("email_verified").is_some_and(|verified| verified != true) {
-            return Err("email not verified".to_owned());
+            return Err(ClaimsError::EmailNotVerified);
         }
-        let name = self.username.one(claims).map_err(|why| format!("username: {why}"))?;
+        let name = self.username.one(claims).map_err(ClaimsError::Username)?;
         if name.is_empty() {
-            return Err("the username is empty".to_owned());
+            return Err(ClaimsError::EmptyUsername);
         }
-        let uid = self.uid.as_ref().map_or(Ok(String::new()), |uid| uid.one(claims)).map_err(|why| format!("uid: {why}"))?;
-        let groups = self.groups.as_ref().map_or(Ok(Vec::new()), |groups| groups.many(claims));
-        let groups = groups.map_err(|why| format!("groups: {why}"))?;
+        let uid = match &self.uid {
+            Some(mapping) => mapping.one(claims).map_err(ClaimsError::Uid)?,
+            None => String::new(),
+        };
+        let groups = match &self.groups {
+            Some(mapping) => mapping.many(claims).map_err(ClaimsError::Groups)?,
+            None => Vec::new(),
+        };
         let extra = self.extra(claims)?;
         let user = json!({ "username": name, "uid": uid, "groups": groups, "extra": extra });
-        self.user_conditions.iter().try_for_each(|condition| condition.check(&user))?;
+        for condition in &self.user_conditions {
+            condition.check(&user)?;
+        }
         Ok(UserInfo { name, uid, groups, extra }.authenticated())
     }
 
-    fn extra(&self, claims: &Value) -> Result<BTreeMap<String, Vec<String>>, String> {
+    fn extra(&self, claims: &Value) -> Result<BTreeMap<String, Vec<String>>, ClaimsError> {
         let id = claims["jti"].as_str().filter(|id| !id.is_empty());
         let mut extra = BTreeMap::from_iter(id.map(|id| (CREDENTIAL_ID.to_owned(), vec![format!("JTI={id}")])));
         for (key, mapping) in &self.extra {
-            extra.insert(key.clone(), mapping.many(claims).map_err(|why| format!("extra {key}: {why}"))?);
+            extra.insert(key.clone(), mapping.many(claims).map_err(|error| ClaimsError::Extra { key: key.clone(), error })?);
         }
         extra.retain(|_, values| !values.is_empty());
         Ok(extra)
     }
 }
 
-fn compile_extra(mappings: &[ExtraMapping]) -> Result<BTreeMap<String, Mapping>, String> {
+fn compile_extra(mappings: &[ExtraMapping]) -> Result<BTreeMap<String, Mapping>, IssuerConfigError> {
     let mut extra = BTreeMap::new();
     for (index, ExtraMapping { key, value_expression }) in mappings.iter().enumerate() {
         let path = format!("claimMappings.extra[{index}]");
@@ -100,7 +111,7 @@ fn compile_extra(mappings: &[ExtraMapping]) -> Result<BTreeMap<String, Mapping>,
         let is_reserved = [".k8s.io", ".kubernetes.io"].iter().any(|reserved| format!(".{domain}").ends_with(reserved));
         let is_valid = names::is_dns1123_subdomain(domain).is_empty() && !name.is_empty() && *key == key.to_lowercase();
         if is_reserved || !is_valid || extra.contains_key(key) {
-            return Err(format!("{path}: `key` must be unique, in lower case and under your own domain, as in example.com/team"));
+            return Err(IssuerConfigError::ExtraKey { path });
         }
         extra.insert(key.clone(), Mapping::Expression(compile(&path, value_expression, claims())?));
     }
@@ -113,14 +124,14 @@ enum Mapping {
 }
 
 impl Mapping {
-    fn compile(part: &str, fields: &MappingFields) -> Result<Option<Self>, String> {
+    fn compile(part: &str, fields: &MappingFields) -> Result<Option<Self>, IssuerConfigError> {
         let path = format!("claimMappings.{part}");
         match (fields.claim.as_str(), fields.prefix.as_deref(), fields.expression.as_str()) {
             ("", _, "") => Ok(None),
             ("", None, source) => Ok(Some(Self::Expression(compile(&path, source, claims())?))),
-            (_, None, "") if part != "uid" => Err(format!("{path}: `claim` needs a `prefix`, which can be \"\"")),
+            (_, None, "") if part != "uid" => Err(IssuerConfigError::NoPrefix { path }),
             (name, prefix, "") => Ok(Some(Self::Claim { name: name.to_owned(), prefix: prefix.unwrap_or_default().to_owned() })),
-            _ => Err(format!("{path}: `expression` excludes `claim` and `prefix`")),
+            _ => Err(IssuerConfigError::MixedMapping { path }),
         }
     }
 
@@ -128,10 +139,10 @@ impl Mapping {
         matches!(self, Self::Expression(program) if program.uses_field(claim))
     }
 
-    fn evaluate(&self, claims: &Value) -> Result<Output, String> {
+    fn evaluate(&self, claims: &Value) -> Result<Output, MappingError> {
         let (claim, prefix) = match self {
             Self::Claim { name, prefix } => (&claims[name], prefix),
-            Self::Expression(program) => return evaluate(program, claims),
+            Self::Expression(program) => return Ok(evaluate(program, claims)?),
         };
         // An empty claim stays empty. Otherwise all who have none would share the prefix as their name.
         let prefixed =
@@ -143,19 +154,19 @@ impl Mapping {
         })
     }
 
-    fn one(&self, claims: &Value) -> Result<String, String> {
+    fn one(&self, claims: &Value) -> Result<String, MappingError> {
         match self.evaluate(claims)? {
             Output::String(text) => Ok(text),
-            _ => Err("expected a string".to_owned()),
+            _ => Err(MappingError::NotAString),
         }
     }
 
-    fn many(&self, claims: &Value) -> Result<Vec<String>, String> {
+    fn many(&self, claims: &Value) -> Result<Vec<String>, MappingError> {
         let mut texts = match self.evaluate(claims)? {
             Output::Null => Vec::new(),
             Output::String(text) => vec![text],
             Output::Strings(texts) => texts,
-            Output::Bool(_) | Output::Other => return Err("expected a string or a list of strings".to_owned()),
+            Output::Bool(_) | Output::Other => return Err(MappingError::NotStrings),
         };
         texts.retain(|text| !text.is_empty());
         Ok(texts)
@@ -164,20 +175,24 @@ impl Mapping {
 
 struct Condition {
     program: Program,
-    failure: String,
+    expression: String,
+    message: String,
 }
 
 impl Condition {
-    fn compile(path: &str, source: &str, message: &str, variable: Variable) -> Result<Self, String> {
+    fn compile(path: &str, source: &str, message: &str, variable: Variable) -> Result<Self, IssuerConfigError> {
         let program = compile(path, source, variable)?;
         if program.result_type() != ResultType::Bool {
-            return Err(format!("{path}: the expression must evaluate to bool"));
+            return Err(IssuerConfigError::NotBool { path: path.to_owned() });
         }
-        Ok(Self { program, failure: format!("validation expression '{source}' failed: {message}") })
+        Ok(Self { program, expression: source.to_owned(), message: message.to_owned() })
     }
 
-    fn check(&self, value: &Value) -> Result<(), String> {
-        if evaluate(&self.program, value)? == Output::Bool(true) { Ok(()) } else { Err(self.failure.clone()) }
+    fn check(&self, value: &Value) -> Result<(), ClaimsError> {
+        if evaluate(&self.program, value)? == Output::Bool(true) {
+            return Ok(());
+        }
+        Err(ClaimsError::RuleViolated { expression: self.expression.clone(), message: self.message.clone() })
     }
 }
 
@@ -194,12 +209,11 @@ fn user() -> Variable {
     ("user", Type::object(fields.map(|(name, of)| Field { name: name.to_owned(), of, required: true })))
 }
 
-fn compile(path: &str, source: &str, variable: Variable) -> Result<Program, String> {
-    trireme_cel::compile(source, &[variable])
-        .map_err(|error| format!("{path}: {}", error.to_string().lines().next().unwrap_or_default()))
+fn compile(path: &str, source: &str, variable: Variable) -> Result<Program, IssuerConfigError> {
+    trireme_cel::compile(source, &[variable]).map_err(|error| IssuerConfigError::Expression { path: path.to_owned(), error })
 }
 
-fn evaluate(program: &Program, value: &Value) -> Result<Output, String> {
+fn evaluate(program: &Program, value: &Value) -> Result<Output, EvalError> {
     let mut budget = COST_LIMIT;
-    program.evaluate(&[Some(value)], &mut budget).map_err(|error| error.to_string())
+    program.evaluate(&[Some(value)], &mut budget)
 }

@@ -9,9 +9,11 @@ use std::{
 use jiff::Timestamp;
 use serde_json::Value;
 use trireme_primitives::clock::Clock;
+use trireme_text::yaml;
 use trireme_x509::PublicKey;
 
 use super::{
+    errors::AuthenticationConfigError,
     format::{Anonymous, Configuration},
     issuer::{IdTokenError, Issuer},
     provider::{Keys, Provider},
@@ -21,10 +23,10 @@ use crate::{
     caller::user::UserInfo,
     expiring_cache::{Digest, ExpiringCache},
     limits::{bounded_queue::BoundedQueue, work_pool::run_blocking},
-    watched_file::{WatchedFile, parse_yaml},
+    watched_file::WatchedFile,
 };
 
-const ISSUERS_LIMIT: usize = 64;
+pub(super) const ISSUERS_LIMIT: usize = 64;
 const KEYS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct AuthenticationFile {
@@ -49,15 +51,13 @@ impl AuthenticationFile {
     pub const ALGORITHMS: [&str; 9] = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512"];
 
     /// Parses one version of a file after another.
-    pub fn parser() -> impl FnMut(&str) -> Result<Self, String> + Send {
+    pub fn parser() -> impl FnMut(&str) -> Result<Self, AuthenticationConfigError> + Send {
         let mut known = Vec::new();
         move |text| {
-            let fields: Configuration = parse_yaml(text)?;
+            let fields: Configuration = yaml::from_str(text)?;
             let version = fields.api_version.strip_prefix("apiserver.config.k8s.io/");
             if fields.kind != "AuthenticationConfiguration" || !matches!(version, Some("v1" | "v1beta1" | "v1alpha1")) {
-                return Err(
-                    "expected `apiVersion: apiserver.config.k8s.io/v1` and `kind: AuthenticationConfiguration`".to_owned()
-                );
+                return Err(AuthenticationConfigError::WrongType);
             }
             let file = Self::new(fields, &Self::ALGORITHMS.map(str::to_owned), &known)?;
             known = file.issuers.values().map(|issuer| issuer.provider.clone()).collect();
@@ -69,20 +69,21 @@ impl AuthenticationFile {
     ///
     /// # Errors
     /// With the path of the wrong field.
-    pub fn of_issuer(item: Value, algorithms: &[String]) -> Result<Self, String> {
-        let item = serde_json::from_value(item).map_err(|error| error.to_string())?;
+    pub fn of_issuer(item: Value, algorithms: &[String]) -> Result<Self, AuthenticationConfigError> {
+        let item = serde_json::from_value(item)?;
         Self::new(Configuration { jwt: Some(vec![item]), ..Configuration::default() }, algorithms, &[])
     }
 
-    fn new(fields: Configuration, algorithms: &[String], known: &[Arc<Provider>]) -> Result<Self, String> {
+    fn new(fields: Configuration, algorithms: &[String], known: &[Arc<Provider>]) -> Result<Self, AuthenticationConfigError> {
         if fields.anonymous.as_ref().is_some_and(|anonymous| !anonymous.enabled && !anonymous.conditions.is_empty()) {
-            return Err("anonymous: `conditions` need `enabled: true`".to_owned());
+            return Err(AuthenticationConfigError::AnonymousConditions);
         }
         let mut issuers = HashMap::new();
         for (index, item) in fields.jwt.into_iter().flatten().enumerate() {
-            let issuer = Issuer::new(&item, algorithms, known).map_err(|why| format!("jwt[{index}].{why}"))?;
+            let issuer =
+                Issuer::new(&item, algorithms, known).map_err(|error| AuthenticationConfigError::Issuer { index, error })?;
             if issuers.insert(item.issuer.url, Arc::new(issuer)).is_some() || index == ISSUERS_LIMIT {
-                return Err(format!("jwt[{index}]: give at most {ISSUERS_LIMIT} issuers, and each only once"));
+                return Err(AuthenticationConfigError::RepeatedOrTooManyIssuers { index });
             }
         }
         Ok(Self { issuers, anonymous: fields.anonymous, accepted: ExpiringCache::default(), checks: BoundedQueue::new(1) })

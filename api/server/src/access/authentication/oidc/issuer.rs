@@ -8,6 +8,7 @@ use trireme_schema::json::Json;
 
 use super::{
     claims::ClaimRules,
+    errors::{ClaimsError, IssuerConfigError},
     format::JwtAuthenticator,
     provider::{Keys, Provider},
 };
@@ -31,16 +32,16 @@ pub enum IdTokenError {
     #[error("verify token: {0}")]
     Invalid(&'static str),
     #[error("{0}")]
-    Claims(String),
+    Claims(ClaimsError),
 }
 
 impl Issuer {
     /// `known` are the providers of the file's last content. They are reused, so that a change during an outage loses no keys.
-    pub fn new(fields: &JwtAuthenticator, algorithms: &[String], known: &[Arc<Provider>]) -> Result<Self, String> {
+    pub fn new(fields: &JwtAuthenticator, algorithms: &[String], known: &[Arc<Provider>]) -> Result<Self, IssuerConfigError> {
         let audiences = fields.issuer.audiences.clone();
         let is_valid = matches!((audiences.len(), fields.issuer.audience_match_policy.as_str()), (1, "") | (1.., "MatchAny"));
         if !is_valid || audiences.iter().any(String::is_empty) {
-            return Err("issuer.audiences: give one, or several with `audienceMatchPolicy: MatchAny`".to_owned());
+            return Err(IssuerConfigError::Audiences);
         }
         let provider = match known.iter().find(|provider| provider.is_described_by(&fields.issuer)) {
             Some(provider) => provider.clone(),

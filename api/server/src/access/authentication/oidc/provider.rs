@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use trireme_schema::{json::Json, parse::parse_json};
 use trireme_x509::PublicKey;
 
-use super::format::IssuerFields;
+use super::{errors::IssuerConfigError, format::IssuerFields};
 use crate::{
     access::authentication::jwt,
     http::body::BoxError,
@@ -57,11 +57,7 @@ struct FetchedKeys {
 }
 
 impl Provider {
-    pub fn new(fields: &IssuerFields) -> Result<Self, String> {
-        let plain_url = |field: &str, text: &str| {
-            let url = https_url(text).filter(|_| !text.contains(['?', '#']));
-            url.ok_or_else(|| format!("issuer.{field}: must start with https://, and have no user, query or fragment"))
-        };
+    pub fn new(fields: &IssuerFields) -> Result<Self, IssuerConfigError> {
         let usual = plain_url("url", &format!("{}/.well-known/openid-configuration", fields.url.trim_end_matches('/')))?;
         let trusting = exchange::trusting(fields.certificate_authority.as_bytes());
         Ok(Self {
@@ -71,7 +67,7 @@ impl Provider {
             } else {
                 plain_url("discoveryURL", &fields.discovery_url)?
             },
-            tls: Arc::new(trusting.map_err(|why| format!("issuer: {why}"))?.with_no_client_auth()).into(),
+            tls: Arc::new(trusting.map_err(IssuerConfigError::Ca)?.with_no_client_auth()).into(),
             waiting: Semaphore::new(WAITING_LIMIT),
             state: Mutex::default(),
         })
@@ -111,20 +107,22 @@ impl Provider {
             let ended = state.fetch.insert(CancellationToken::new()).clone();
             tokio::spawn(async move {
                 let fetched = timeout(FETCH_TIMEOUT, provider.fetch()).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
-                provider.record(fetched.map_err(|error| error.to_string()));
+                provider.record(fetched);
                 ended.cancel();
             });
         }
         state.fetch.clone()
     }
 
-    fn record(&self, fetched: Result<Keys, String>) {
+    fn record(&self, fetched: Result<Keys, BoxError>) {
         let mut state = self.state.lock();
         let issuer = &self.fields.url;
         state.fetch = None;
-        match fetched {
+        // An error is logged only if its message differs from the previous one.
+        match fetched.map_err(|error| error.to_string()) {
             Ok(keys) => {
-                (state.fetched_at, state.error) = (state.tried_at, None);
+                state.fetched_at = state.tried_at;
+                state.error = None;
                 if keys != state.keys {
                     tracing::info!(issuer, count = keys.len(), "fetched new keys of an OIDC provider");
                     state.keys = keys;
@@ -169,4 +167,12 @@ impl Provider {
 fn https_url(text: &str) -> Option<Uri> {
     let url: Uri = text.parse().ok()?;
     (url.scheme_str()? == "https" && !url.authority()?.as_str().contains('@')).then_some(url)
+}
+
+/// Parses the URL in a field of the configuration.
+fn plain_url(field: &'static str, text: &str) -> Result<Uri, IssuerConfigError> {
+    match https_url(text) {
+        Some(url) if !text.contains(['?', '#']) => Ok(url),
+        _ => Err(IssuerConfigError::Url { field }),
+    }
 }

@@ -51,12 +51,16 @@ const RULES: &[(&str, &str, &str, &[&str])] = &[
 
 /// Never denies, so a role can give a node more.
 pub fn authorize(objects: &Objects, user: &UserInfo, attributes: &Attributes<'_>) -> Decision {
-    let Some(node) = user.node_name().filter(|_| attributes.url.is_none()) else { return Decision::NoOpinion(String::new()) };
+    let (Some(node), None) = (user.node_name(), attributes.url) else { return Decision::NoOpinion(String::new()) };
     let Attributes { group, resource, subresource, verb, .. } = *attributes;
     if RULES.iter().any(|rule| (rule.0, rule.1, rule.2) == (group, resource, subresource) && rule.3.contains(&verb)) {
         return Decision::ALLOW;
     }
-    NodeRequest { objects, node, attributes }.check().map_or_else(Decision::NoOpinion, |()| Decision::ALLOW)
+    let request = NodeRequest { objects, node, attributes };
+    match request.check() {
+        Ok(()) => Decision::ALLOW,
+        Err(refusal) => Decision::NoOpinion(refusal.to_string()),
+    }
 }
 
 struct NodeRequest<'a> {
@@ -65,15 +69,35 @@ struct NodeRequest<'a> {
     attributes: &'a Attributes<'a>,
 }
 
-/// The error is the reason that the client sees. It can be empty.
-type Checked = Result<(), String>;
-
-fn require(condition: bool, why: &str) -> Checked {
-    if condition { Ok(()) } else { Err(why.to_owned()) }
+/// Why this authorizer does not allow a request. The client sees the message as the reason.
+#[derive(Debug, thiserror::Error)]
+enum NodeRefusal<'a> {
+    /// Nodes have no rules for the resource, so there is nothing to explain.
+    #[error("")]
+    OtherResource,
+    #[error("{0}")]
+    Requirement(&'static str),
+    #[error("can only get, create, update, patch, or delete a {kind}")]
+    Verb { kind: &'static str },
+    #[error("can only access {kind} with the same name as the requesting node")]
+    OtherName { kind: &'static str },
+    #[error(
+        "only the following verbs are allowed for a ResourceSlice: get, watch, list, create, update, patch, delete, \
+         deletecollection"
+    )]
+    ResourceSliceVerb,
+    #[error("nodes may not {verb} podcertificaterequests")]
+    PodCertificateVerb { verb: &'a str },
+    #[error("no relationship found between node '{node}' and this object")]
+    Unrelated { node: &'a str },
 }
 
-impl NodeRequest<'_> {
-    fn check(&self) -> Checked {
+fn require(condition: bool, why: &'static str) -> Result<(), NodeRefusal<'static>> {
+    if condition { Ok(()) } else { Err(NodeRefusal::Requirement(why)) }
+}
+
+impl<'a> NodeRequest<'a> {
+    fn check(&self) -> Result<(), NodeRefusal<'a>> {
         let Attributes { group, resource, subresource, verb, .. } = *self.attributes;
         match (group, resource) {
             ("", "pods") if subresource.is_empty() && READ.contains(&verb) => self.read_pods(),
@@ -102,11 +126,11 @@ impl NodeRequest<'_> {
             }
             ("resource.k8s.io", "resourceslices") => self.resource_slices(),
             ("certificates.k8s.io", "podcertificaterequests") => self.pod_certificate_requests(),
-            _ => Err(String::new()),
+            _ => Err(NodeRefusal::OtherResource),
         }
     }
 
-    fn read_pods(&self) -> Checked {
+    fn read_pods(&self) -> Result<(), NodeRefusal<'a>> {
         // A get ignores selectors. Kubernetes also allows a watch by name. With a mirror pod of that name, a node could start one
         // for a pod that is created later on another node.
         if self.attributes.verb != "get" {
@@ -139,53 +163,52 @@ impl NodeRequest<'_> {
         node.is_some_and(|node| node.value()["metadata"]["labels"][WITHOUT_GATEWAY_LABEL].is_null())
     }
 
-    fn read_namespaced(&self) -> Checked {
+    fn read_namespaced(&self) -> Result<(), NodeRefusal<'a>> {
         require(READ.contains(&self.attributes.verb), "can only read resources of this type")?;
         require(self.attributes.subresource.is_empty(), "cannot read subresource")?;
         require(!self.attributes.namespace.is_empty(), "can only read namespaced object of this type")?;
         self.related()
     }
 
-    fn create_token(&self) -> Checked {
+    fn create_token(&self) -> Result<(), NodeRefusal<'a>> {
         let Attributes { subresource, verb, name, .. } = *self.attributes;
         require(verb == "create" && !name.is_empty(), "can only create tokens for individual service accounts")?;
         require(subresource == "token", "can only create token subresource of serviceaccount")?;
         self.related()
     }
 
-    fn named_after_node(&self, kind: &str, rule_of_kind: Checked) -> Checked {
+    fn named_after_node(&self, kind: &'static str, rule_of_kind: Result<(), NodeRefusal<'a>>) -> Result<(), NodeRefusal<'a>> {
         let Attributes { verb, name, .. } = *self.attributes;
         if !matches!(verb, "get" | "create" | "update" | "patch" | "delete") {
-            return Err(format!("can only get, create, update, patch, or delete a {kind}"));
+            return Err(NodeRefusal::Verb { kind });
         }
         rule_of_kind?;
         // The name of a new object is in the body.
         if verb != "create" && name != self.node {
-            return Err(format!("can only access {kind} with the same name as the requesting node"));
+            return Err(NodeRefusal::OtherName { kind });
         }
         Ok(())
     }
 
-    fn resource_slices(&self) -> Checked {
-        const VERBS: &str = "get, watch, list, create, update, patch, delete, deletecollection";
+    fn resource_slices(&self) -> Result<(), NodeRefusal<'a>> {
         require(self.attributes.subresource.is_empty(), "cannot authorize ResourceSlice subresources")?;
         match self.attributes.verb {
             "get" | "update" | "patch" | "delete" => self.related(),
             "list" | "watch" | "deletecollection" => {
                 require(self.selects_node(), "can only list/watch/deletecollection resourceslices with nodeName field selector")
             }
-            _ => Err(format!("only the following verbs are allowed for a ResourceSlice: {VERBS}")),
+            _ => Err(NodeRefusal::ResourceSliceVerb),
         }
     }
 
-    fn pod_certificate_requests(&self) -> Checked {
+    fn pod_certificate_requests(&self) -> Result<(), NodeRefusal<'a>> {
         require(self.attributes.subresource.is_empty(), "nodes may not access the status subresource of PodCertificateRequests")?;
         match self.attributes.verb {
             "get" => self.related(),
             "list" | "watch" => {
                 require(self.selects_node(), "can only list/watch podcertificaterequests with nodeName field selector")
             }
-            verb => Err(format!("nodes may not {verb} podcertificaterequests")),
+            verb => Err(NodeRefusal::PodCertificateVerb { verb }),
         }
     }
 
@@ -194,11 +217,11 @@ impl NodeRequest<'_> {
         selector.is_ok_and(|selector| selector.required_value("spec.nodeName") == Some(self.node))
     }
 
-    fn related(&self) -> Checked {
+    fn related(&self) -> Result<(), NodeRefusal<'a>> {
         require(!self.attributes.name.is_empty(), "No Object name found")?;
         if graph::is_related(self.objects, self.node, self.attributes) {
             return Ok(());
         }
-        Err(format!("no relationship found between node '{}' and this object", self.node))
+        Err(NodeRefusal::Unrelated { node: self.node })
     }
 }

@@ -156,8 +156,13 @@ impl ResourceCache {
 
     /// Parses a stored object. Logs a malformed one and returns `None`.
     pub fn parse(&self, path: &str, stored: &[u8], revision: Revision) -> Option<Arc<CachedObject>> {
-        let log = |error: &String| tracing::error!(path, error, "malformed object is missing in the watch cache");
-        self.reader.read(path, stored, revision).inspect_err(log).ok().map(Arc::new)
+        match self.reader.read(path, stored, revision) {
+            Ok(object) => Some(Arc::new(object)),
+            Err(error) => {
+                tracing::error!(path, error = error.to_string(), "malformed object is missing in the watch cache");
+                None
+            }
+        }
     }
 
     pub fn object_count(&self) -> usize {
