@@ -53,7 +53,10 @@ fn transaction_within(request: &TxnRequest, limit: usize) -> Result<(), EtcdErro
     if request.compare.iter().any(|compare| compare.key.is_empty()) {
         return Err(EtcdError::EmptyKey);
     }
-    request.success.iter().chain(&request.failure).try_for_each(|operation| transaction_operation(operation, left))
+    for operation in request.success.iter().chain(&request.failure) {
+        transaction_operation(operation, left)?;
+    }
+    Ok(())
 }
 
 fn transaction_operation(operation: &RequestOp, left: usize) -> Result<(), EtcdError> {

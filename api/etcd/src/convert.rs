@@ -1,4 +1,4 @@
-//! Conversions between the values of the store and those of etcd's messages. Keys and values are shared, never copied.
+//! Conversions between the store's types and etcd's messages. Keys and values are shared, never copied.
 
 use bytes::Bytes;
 use trireme_storage::model::{Event, EventKind, KeyRange, KeyValue};
@@ -39,6 +39,6 @@ pub fn event(event: &Event, with_previous: bool) -> mvccpb::Event {
     mvccpb::Event {
         r#type: kind.into(),
         kv: Some(key_value(event.key_value.clone())),
-        prev_kv: event.previous.clone().filter(|_| with_previous).map(key_value),
+        prev_kv: if with_previous { event.previous.clone().map(key_value) } else { None },
     }
 }

@@ -126,11 +126,9 @@ impl EtcdServer {
                     batch => batch?,
                 };
                 revision = batch.revision;
-                batch
-                    .events
-                    .iter()
-                    .filter(|event| range.contains(&event.key_value.key))
-                    .for_each(|event| candidates.apply(event));
+                for event in batch.events.iter().filter(|event| range.contains(&event.key_value.key)) {
+                    candidates.apply(event);
+                }
             }
         }
     }

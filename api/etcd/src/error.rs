@@ -89,7 +89,7 @@ pub enum EtcdError {
     ElectionNotLeader,
     #[error("\"leader\" field must be provided")]
     MissingLeaderKey,
-    /// The response is larger than any client accepts. The text is that of grpc-go.
+    /// The response is larger than any client accepts. The text is the same as in grpc-go.
     #[error("grpc: trying to send message larger than max ({bytes} vs. {limit})")]
     ResponseTooLarge { bytes: u64, limit: u64 },
     /// etcd supports the request, and Trireme deliberately does not.
@@ -141,7 +141,7 @@ impl EtcdError {
         }
     }
 
-    /// The error that a member answered with, if it is one that Trireme's own clients handle.
+    /// The error that a member responded with, if it is one that Trireme's own clients handle.
     pub fn from_status(status: &Status) -> Option<Self> {
         HANDLED_BY_CLIENTS.into_iter().find(|error| error.to_string() == status.message())
     }

@@ -54,7 +54,7 @@ pub struct Progress {
 pub enum AlarmKind {
     /// Its disk is full.
     NoSpace,
-    /// Its data differ from those of the majority.
+    /// Its data differs from the majority's.
     Corrupt,
 }
 

@@ -47,7 +47,9 @@ impl EtcdServer {
         if *caller == Caller::Administrator {
             return Ok(());
         }
-        operation::accessed_ranges(transaction).iter().try_for_each(|range| caller.check_keys(range))?;
+        for range in operation::accessed_ranges(transaction).iter() {
+            caller.check_keys(range)?;
+        }
         self.check_leases(caller, operation::attached_leases(transaction)).await
     }
 

@@ -56,8 +56,12 @@ impl EtcdServer {
             // A member that is behind may not know the keys yet.
             self.inner.store.read_barrier().await?;
         }
-        let mut keys = ids.into_iter().filter_map(|id| self.inner.leases.lease(id)).flat_map(|(_, keys)| keys);
-        keys.try_for_each(|key| caller.check_keys(&KeyRange::One(key)))
+        for (_, keys) in ids.into_iter().filter_map(|id| self.inner.leases.lease(id)) {
+            for key in keys {
+                caller.check_keys(&KeyRange::One(key))?;
+            }
+        }
+        Ok(())
     }
 
     /// Whether a list of leases shows this one. A lease without keys is protected only by its secret id.
@@ -90,7 +94,9 @@ impl EtcdServer {
         let unknown =
             LeaseTimeToLiveResponse { header: self.header(), id: request.id, ttl: -1, granted_ttl: 0, keys: Vec::new() };
         let Some((lease, keys)) = self.inner.leases.lease(LeaseId(request.id)) else { return Ok(unknown) };
-        keys.iter().try_for_each(|key| caller.check_keys(&KeyRange::One(key.clone())))?;
+        for key in &keys {
+            caller.check_keys(&KeyRange::One(key.clone()))?;
+        }
         let keys = if request.keys { keys } else { Vec::new() };
         Ok(LeaseTimeToLiveResponse {
             ttl: signed(remaining_seconds(&lease, self.inner.leases.now_ms())),

@@ -44,7 +44,7 @@ use crate::{
     write::Writer,
 };
 
-/// The Kubernetes API over a store. Only the code that answers requests sees all parts; no part knows the server.
+/// The Kubernetes API over a store. Only the code that handles requests sees all parts; no part knows the server.
 pub struct ApiServer {
     pub(crate) objects: Arc<Objects>,
     pub(crate) limits: Arc<Limits>,
@@ -236,7 +236,7 @@ impl ApiServer {
         self.objects.caches().is_filled()
     }
 
-    /// Whether the server answers requests for objects. It does not while its data is corrupt or cannot be decrypted.
+    /// Whether the server serves requests for objects. It does not while its data is corrupt or cannot be decrypted.
     pub fn is_serving(&self) -> bool {
         self.is_ready() && self.first_catch_up.is_done() && self.objects.store().check_serving().is_ok()
     }

@@ -9,7 +9,7 @@ use tokio::{
 };
 use trireme_kinds::status::{Details, Status};
 
-/// How long after the start requests still wait. A small cluster catches up sooner, also if it must elect a leader first.
+/// How long after the start requests still wait. A small cluster catches up sooner, even if it must elect a leader first.
 const WAITING_TIME: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 

@@ -49,7 +49,8 @@ pub async fn respond(server: &ApiServer, route: HealthRoute, query: Query) -> Re
 /// The checks as Kubernetes' metric `kubernetes_healthcheck`.
 pub async fn metrics_text(server: &ApiServer) -> String {
     let mut text = "# HELP kubernetes_healthcheck 1 while a check passes.\n# TYPE kubernetes_healthcheck gauge\n".to_owned();
-    let (alive, ready) = (checks(server, "livez").await, checks(server, "readyz").await);
+    let alive = checks(server, "livez").await;
+    let ready = checks(server, "readyz").await;
     for (endpoint, checks) in [("livez", &alive), ("readyz", &ready), ("healthz", &ready)] {
         for Check { name, failure } in checks {
             text += &format!("kubernetes_healthcheck{{name=\"{name}\",type=\"{endpoint}\"}} {}\n", u8::from(failure.is_none()));
@@ -58,7 +59,7 @@ pub async fn metrics_text(server: &ApiServer) -> String {
     text + "# EOF\n"
 }
 
-/// A process is alive while it answers. It is ready when it can serve the writes of all masters.
+/// A process is alive while it responds. It is ready when it can serve the writes of all masters.
 async fn checks(server: &ApiServer, endpoint: &str) -> Vec<Check> {
     let mut checks = vec![Check { name: "ping", failure: None }];
     if endpoint == "livez" {

@@ -47,7 +47,7 @@ impl RequestLabels {
         Self { resource: String::new(), subresource: String::new(), ..Self::new(verb, path) }
     }
 
-    /// `verb` is that of authorization, `apply` or `connect`.
+    /// `verb` is the verb that was authorized, `apply` or `connect`.
     pub fn new(verb: &str, path: &ResourcePath) -> Self {
         let scope = match (&path.name, &path.namespace) {
             (Some(_), _) => "resource",
@@ -157,7 +157,8 @@ impl Metrics {
         let help = "How long the client certificate of a request is still valid";
         registry.register("apiserver_client_certificate_expiration_seconds", help, metrics.certificate_lifetimes.clone());
         let build = Family::<Labels<4>, Gauge>::default();
-        let (minor, commit) = (version.minor.to_string(), version.git_commit.clone());
+        let minor = version.minor.to_string();
+        let commit = version.git_commit.clone();
         build
             .get_or_create(&[
                 ("git_commit", commit),
@@ -245,7 +246,9 @@ impl Metrics {
         self.streams.set(i64::try_from(open_streams).unwrap_or(i64::MAX));
         let registry = self.registry.lock();
         // Custom kinds come and go.
-        [&self.objects, &self.watchers, &self.terminated].into_iter().for_each(Family::clear);
+        for family in [&self.objects, &self.watchers, &self.terminated] {
+            family.clear();
+        }
         for cache in caches.catalogue().caches() {
             let resource = cache.resource();
             let labels = ResourceLabels { group: resource.group.to_string(), resource: resource.plural.to_string() };

@@ -130,7 +130,7 @@ mod tests {
         assert!(!query.flag("absent"));
         assert_eq!(query.integer("limit"), Ok(Some(5)));
         assert_eq!(query.get("bad"), Some("%zz"));
-        assert!(query.integer("watch").is_err());
+        assert!(query.integer("watch").unwrap_err().message.starts_with("strconv.ParseInt"));
         assert_eq!(query.select(&["labelSelector"]), "labelSelector=app%3Dweb%2Ctier%20in%20%28a%29");
     }
 }

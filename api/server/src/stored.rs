@@ -19,7 +19,7 @@ use crate::{
 /// A key and its value, before encryption.
 pub type Entry = (String, Bytes);
 
-/// The entries for a decoded object: its own, and those of the addresses and ports that it has allocated.
+/// The entries for a decoded object: its own, and one for each of the addresses and ports that it has allocated.
 ///
 /// # Errors
 /// If the object is too large, or cannot be converted to the stored version.

@@ -1,4 +1,4 @@
-//! Encodes a `RangeResponse` row by row, directly from the engine's memory. The bytes are the same as those of `prost`.
+//! Encodes a `RangeResponse` row by row, directly from the engine's memory. `prost` would produce the same bytes.
 
 use std::collections::VecDeque;
 

@@ -149,13 +149,18 @@ impl PageReader {
         self.check_not_cancelled()?;
         // The header has the revision of the data, so that the client can start a watch after it.
         let revision = cached.map_or(newest, |cached| cached.revision);
-        let size = cached.filter(|_| next.is_some()).map_or(size, |cached| cached.size);
+        let size = match cached {
+            Some(cached) if next.is_some() => cached.size,
+            _ => size,
+        };
         let start = encode::start(header_at(revision));
         let more = self.request.content != RangeContent::CountOnly && size.rows > limit;
         let end = encode::end(more, size.rows);
         let message_bytes = start.len() as u64 + size.bytes + end.len() as u64;
-        let length = u32::try_from(message_bytes).ok().filter(|_| message_bytes <= MAX_MESSAGE_BYTES);
-        let length = length.ok_or(EtcdError::ResponseTooLarge { bytes: message_bytes, limit: MAX_MESSAGE_BYTES })?;
+        let length = match u32::try_from(message_bytes) {
+            Ok(length) if message_bytes <= MAX_MESSAGE_BYTES => length,
+            _ => return Err(EtcdError::ResponseTooLarge { bytes: message_bytes, limit: MAX_MESSAGE_BYTES }),
+        };
         let read_bytes = (start.len() + frames.bytes()) as u64;
         let remainder = match next {
             None => {

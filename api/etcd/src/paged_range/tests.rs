@@ -1,4 +1,4 @@
-//! Responses in pages: they equal the response in one piece, read only what is needed, and hold little memory.
+//! Responses in pages: they equal the unpaged response, read only what is needed, and hold little memory.
 
 use std::{
     sync::{
@@ -162,7 +162,7 @@ fn message(bytes: Vec<u8>) -> Vec<u8> {
     bytes.to_vec()
 }
 
-/// The message of a response that is read in one piece.
+/// The message of a response that is read without pages.
 async fn unpaged(store: &CountingStore, request: RangeRequest) -> Vec<u8> {
     let found = store.range(request).await.unwrap();
     let kvs = found.key_values.into_iter().map(convert::key_value).collect();
@@ -202,10 +202,10 @@ fn requests() -> impl Strategy<Value = RangeRequest> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 96, ..ProptestConfig::default() })]
 
-    /// Pages of any size give the same bytes as a response in one piece, at the newest and at older revisions, and with
+    /// Pages of any size give the same bytes as an unpaged response, at the newest and at older revisions, and with
     /// concurrent writes.
     #[test]
-    fn pages_equal_the_response_in_one_piece(
+    fn pages_equal_the_unpaged_response(
         before in changes(120),
         during in changes(120),
         request in requests(),

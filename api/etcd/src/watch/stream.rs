@@ -1,4 +1,4 @@
-//! One watch stream: creates and cancels its watchers, and answers requests for progress.
+//! One watch stream: creates and cancels its watchers, and responds to requests for progress.
 
 use std::collections::HashMap;
 
@@ -24,7 +24,7 @@ use crate::{
     server::EtcdServer,
 };
 
-/// The id in answers that belong to no watcher, or to the whole stream.
+/// The id in responses that belong to no watcher, or to the whole stream.
 const NO_WATCHER: i64 = -1;
 
 /// One watcher of the stream. Ends when it is dropped.
@@ -174,7 +174,7 @@ impl WatchStream {
         Ok((id, spec))
     }
 
-    /// Ends a watcher. One that does not exist is not answered, as in etcd.
+    /// Ends a watcher. There is no response for a watcher that does not exist, as in etcd.
     async fn cancel(&mut self, id: i64) -> Result<(), Gone> {
         let Some(Watcher { task, stop, .. }) = self.watchers.remove(&id) else { return Ok(()) };
         if task.is_finished() {

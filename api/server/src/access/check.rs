@@ -47,7 +47,7 @@ impl Access {
         query: &Query,
         mut trail: Option<&mut Trail>,
     ) -> Result<RequestContext, Status> {
-        let console = if self.config.has_console { ConsoleRoute::of(parts.uri.path()) } else { None };
+        let console = if self.config.has_console { ConsoleRoute::from_path(parts.uri.path()) } else { None };
         let is_console = console.is_some();
         let is_joining = *route == Route::Other && parts.uri.path().starts_with(JOIN_PATHS);
         let is_open = is_joining || console.is_some_and(ConsoleRoute::is_open);

@@ -3,7 +3,7 @@
 use super::{authentication::config::AuthenticationConfig, service_account::config::ServiceAccountConfig};
 use crate::outbound::webhook::{review::ReviewWebhook, review_status::AccessStatus};
 
-/// Most fields are those of [`SecurityConfig`](crate::SecurityConfig).
+/// Most fields are copied from [`SecurityConfig`](crate::SecurityConfig).
 pub struct AccessConfig {
     pub authentication: AuthenticationConfig,
     pub authorization_webhook: Option<ReviewWebhook<AccessStatus>>,

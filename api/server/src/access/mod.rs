@@ -2,7 +2,7 @@
 //!
 //! A caller is authenticated, impersonated and authorized before the server looks for the resource, so a refusal does not tell
 //! what exists. It is known by the certificate of its connection, else by a token. Each kind of token is first asked for a cached
-//! answer, and only then for a full check. A master verifies the signature of a service account's token once, and looks up its
+//! result, and only then for a full check. A master verifies the signature of a service account's token once, and looks up its
 //! account and its bound object in the watch caches for each request.
 //!
 //! RBAC decides from an index by namespace and subject, which the feeder of the caches updates in the order of the log. The Node
@@ -13,7 +13,7 @@
 //! - **Invariant**: a private signing key never leaves its master (`docs/decisions/012-token-keys.md`).
 //! - **Invariant**: a master that misses a token's key or objects catches up with the log before it refuses the token.
 //! - **Invariant**: a known user is only refused after a read barrier, so a grant is in force on every master when it is
-//!   answered.
+//!   acknowledged.
 //! - **Invariant**: a role only gives access to resources on a master that has passed a read barrier in the last 10 s.
 //! - **Invariant**: no request waits for an audit backend, and every event that is lost while the server runs is counted.
 

@@ -13,11 +13,11 @@ use tokio::time::Instant;
 
 const BUCKETS_MICROSECONDS: [u32; 20] =
     [1, 2, 3, 4, 5, 6, 8, 10, 12, 15, 18, 20, 25, 35, 50, 100, 1000, 10_000, 100_000, 1_000_000];
-/// Reading a thread's processor time is a system call, so only one check in this many pays for it.
+/// Reading a thread's CPU time is a system call, so only one check in this many pays for it.
 const CHECKS_PER_SAMPLE: u32 = 16;
 
 pub struct AccessTimer {
-    /// Includes waits for webhooks and for the leader, and the time in which other threads have the processor.
+    /// Includes waits for webhooks and for the leader, and the time in which other threads have the CPU.
     durations: Histogram,
     processor_times: Histogram,
     checks: AtomicU32,

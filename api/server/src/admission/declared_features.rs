@@ -27,7 +27,10 @@ impl Plugin for DeclaredFeatures {
         let name = spec["nodeName"].text();
         let applies =
             draft.part == Part::Resize && !name.is_empty() && write.objects.feature_gates().is_on(Gate::NodeDeclaredFeatures);
-        let mut missing = draft.old.filter(|_| applies).map(|old| needed(&old["spec"], spec)).unwrap_or_default();
+        let mut missing = match draft.old {
+            Some(old) if applies => needed(&old["spec"], spec),
+            _ => return Ok(TransactionExtras::default()),
+        };
         if missing.is_empty() {
             return Ok(TransactionExtras::default());
         }

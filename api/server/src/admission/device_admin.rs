@@ -29,7 +29,10 @@ impl Plugin for DeviceAdminAccess {
         let added = match draft.old {
             // The spec of a template has the shape of a claim.
             None => first_use(&draft.object, REQUESTS).or_else(|| first_use(&draft.object["spec"], REQUESTS)),
-            Some(old) => first_use(&draft.object, RESULTS).filter(|_| first_use(old, RESULTS).is_none()),
+            Some(old) => match first_use(&draft.object, RESULTS) {
+                Some(path) if first_use(old, RESULTS).is_none() => Some(path),
+                _ => None,
+            },
         };
         let namespace = objects.cached(BuiltIn::Namespaces, target.namespace.as_deref().unwrap_or_default());
         match added {

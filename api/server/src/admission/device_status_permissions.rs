@@ -39,7 +39,10 @@ impl Plugin for DeviceStatusPermissions {
 
     async fn validate(&self, write: &WriteRequest<'_>, draft: &Draft<'_>) -> Result<TransactionExtras, Status> {
         let is_on = write.objects.feature_gates().is_on(Gate::DRAResourceClaimGranularStatusAuthorization);
-        let Some(old) = draft.old.filter(|_| is_on && draft.part == Part::Status) else {
+        if !is_on || draft.part != Part::Status {
+            return Ok(TransactionExtras::default());
+        }
+        let Some(old) = draft.old else {
             return Ok(TransactionExtras::default());
         };
         let old = &old["status"];
@@ -132,5 +135,5 @@ fn allocated_node(allocation: &Value) -> Option<&str> {
     let [term] = allocation.at("nodeSelector.nodeSelectorTerms").items() else { return None };
     let ([], [field]) = (term["matchExpressions"].items(), term["matchFields"].items()) else { return None };
     let [node] = field["values"].items() else { return None };
-    node.as_str().filter(|_| field["key"] == "metadata.name" && field["operator"] == "In")
+    if field["key"] == "metadata.name" && field["operator"] == "In" { node.as_str() } else { None }
 }

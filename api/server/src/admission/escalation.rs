@@ -63,7 +63,7 @@ async fn check_role(access: &Access, write: &WriteRequest<'_>, draft: &Draft<'_>
 
 async fn check_binding(access: &Access, write: &WriteRequest<'_>, binding: &Value) -> Result<(), Status> {
     // Validation refuses any other kind.
-    let Some(role) = RoleRef::of(binding) else { return Ok(()) };
+    let Some(role) = RoleRef::from_binding(binding) else { return Ok(()) };
     if may(access, write, "bind", role.plural(), role.name()).await {
         return Ok(());
     }

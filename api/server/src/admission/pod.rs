@@ -55,7 +55,7 @@ impl Plugin for DefaultTolerations {
 fn keep_priority(spec: &mut Map<String, Value>, old: &Value) {
     for field in ["priority", "preemptionPolicy"] {
         let is_missing = spec.get(field).is_none_or(Value::is_null);
-        if let Some(value) = old["spec"].get(field).filter(|_| is_missing) {
+        if is_missing && let Some(value) = old["spec"].get(field) {
             spec.insert(field.to_owned(), value.clone());
         }
     }

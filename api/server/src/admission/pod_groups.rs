@@ -14,7 +14,7 @@ const GROUP: &str = "scheduling.k8s.io";
 /// Keeps a deleted PodGroup while it has pods. `loops/pod_group_protection.rs` removes it.
 pub const FINALIZER: &str = "scheduling.k8s.io/podgroup-protection";
 
-/// That of `podgroups` or `workloads`; `None` if they are switched off.
+/// The cache of `podgroups` or `workloads`; `None` if they are switched off.
 pub fn cache(objects: &Objects, plural: &str) -> Option<Arc<ResourceCache>> {
     objects.caches().get(objects.builtin().get(GROUP, "v1alpha2", plural)?)
 }

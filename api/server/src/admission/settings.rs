@@ -38,7 +38,7 @@ pub enum AdmissionSettingsError {
 }
 
 impl AdmissionSettings {
-    /// `path` is that of an AdmissionConfiguration.
+    /// `path` names an AdmissionConfiguration.
     ///
     /// # Errors
     /// When a file is missing or invalid, or does not fit the plug-ins that are on.

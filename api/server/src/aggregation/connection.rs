@@ -38,9 +38,9 @@ impl Aggregation {
         let can_repeat = request.method() == Method::GET && !request.headers().contains_key(header::UPGRADE);
         let (mut sender, response) = if can_repeat
             && let Some(idle) = link.client.take_idle(pod)
-            && let Ok(answered) = exchange::send(idle, request.clone()).await
+            && let Ok(sent) = exchange::send(idle, request.clone()).await
         {
-            answered
+            sent
         } else {
             let tls = link.client.tls.get_or_try_init(|| self.tls_connector(link)).await?;
             let connected = within(CONNECT_TIMEOUT, self.outbound.connect_securely(&server, tls, &host)).await?;

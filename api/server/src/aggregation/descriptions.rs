@@ -55,7 +55,9 @@ pub fn aggregated_resources(list: &[u8], link: &Link) -> Result<Bytes, BoxError>
         entry.set("singularResource", listed.singular_name);
         entry.set("verbs", verbs);
         for (field, names) in [("shortNames", listed.short_names), ("categories", listed.categories)] {
-            names.into_iter().flatten().for_each(|name| entry.push(field, name));
+            for name in names.into_iter().flatten() {
+                entry.push(field, name);
+            }
         }
     }
     Ok(Value::from_iter(resources.into_values()).to_string().into())
@@ -95,8 +97,17 @@ fn resolve_references(value: &mut Value, parameters: &Value, definitions: &Value
         return Some(());
     }
     match value {
-        Value::Array(items) => items.iter_mut().try_for_each(|item| resolve_references(item, parameters, definitions)),
-        Value::Object(fields) => fields.values_mut().try_for_each(|field| resolve_references(field, parameters, definitions)),
-        _ => Some(()),
+        Value::Array(items) => {
+            for item in items {
+                resolve_references(item, parameters, definitions)?;
+            }
+        }
+        Value::Object(fields) => {
+            for field in fields.values_mut() {
+                resolve_references(field, parameters, definitions)?;
+            }
+        }
+        _ => {}
     }
+    Some(())
 }

@@ -38,7 +38,7 @@ impl Aggregation {
     pub async fn forward(&self, remote: &Remote, request: Forwarded) -> Result<Response<ResponseBody>, Status> {
         let Forwarded { context, mut parts, body, mut seat, time_limit, is_long_running } = request;
         let link = &remote.link;
-        if !remote.is_marked_available && !remote.answers_probes() {
+        if !remote.is_marked_available && !remote.responds_to_probes() {
             let why = remote.findings.availability.clone().and_then(Result::err).map_or("not probed yet", |why| why.reason);
             let name = link.name();
             return Err(Status::unavailable(format!(
@@ -55,7 +55,9 @@ impl Aggregation {
         *forwarded.uri_mut() = parts.uri.path_and_query().cloned().ok_or_else(Status::unknown_path)?.into();
         *forwarded.headers_mut() = headers_for_next_server(&parts);
         identity::set(forwarded.headers_mut(), &context.user)?;
-        if let Some(protocol) = parts.headers.get(header::UPGRADE).filter(|_| client.is_some()) {
+        if client.is_some()
+            && let Some(protocol) = parts.headers.get(header::UPGRADE)
+        {
             forwarded.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
             forwarded.headers_mut().insert(header::UPGRADE, protocol.clone());
         }

@@ -50,18 +50,29 @@ pub(super) fn set(headers: &mut HeaderMap, user: &UserInfo) -> Result<(), Status
     for name in sent {
         headers.remove(name);
     }
-    let mut add = |name: &str, text: &str| {
-        let value = HeaderValue::from_bytes(text.as_bytes()).ok().filter(|_| text.trim_matches([' ', '\t']) == text);
-        let added = HeaderName::try_from(name).ok().zip(value).and_then(|(name, value)| headers.try_append(name, value).ok());
-        added.map(drop).ok_or_else(|| Status::bad_request(format!("{text:?} cannot be passed on in the header {name}")))
-    };
-    add(USER, &user.name)?;
+    append(headers, USER, &user.name)?;
     if !user.uid.is_empty() {
-        add(UID, &user.uid)?;
+        append(headers, UID, &user.uid)?;
     }
-    user.groups.iter().try_for_each(|group| add(GROUP, group))?;
+    for group in &user.groups {
+        append(headers, GROUP, group)?;
+    }
     for (key, values) in &user.extra {
-        values.iter().try_for_each(|value| add(&format!("{EXTRA_PREFIX}{}", percent_encode(key)), value))?;
+        for value in values {
+            append(headers, &format!("{EXTRA_PREFIX}{}", percent_encode(key)), value)?;
+        }
     }
     Ok(())
+}
+
+/// Refuses a text that the other server would not read back unchanged, because HTTP drops the spaces around a header's value.
+fn append(headers: &mut HeaderMap, name: &str, text: &str) -> Result<(), Status> {
+    if text.trim_matches([' ', '\t']) == text
+        && let Ok(value) = HeaderValue::from_bytes(text.as_bytes())
+        && let Ok(header) = HeaderName::try_from(name)
+        && headers.try_append(header, value).is_ok()
+    {
+        return Ok(());
+    }
+    Err(Status::bad_request(format!("{text:?} cannot be passed on in the header {name}")))
 }

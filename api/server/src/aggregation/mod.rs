@@ -2,7 +2,7 @@
 //! and keeps what they say about themselves.
 //!
 //! - **Invariant**: discovery never waits for another server.
-//! - **Invariant**: no APIService takes over a built-in group other than those of the metrics.
+//! - **Invariant**: no APIService takes over a built-in group other than the metrics groups.
 //! - **Invariant**: only this server writes the headers that tell the other one who the caller is.
 //! - **Invariant**: the other server can read a request only as the verb, the resource and the selectors that were authorized.
 

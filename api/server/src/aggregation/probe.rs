@@ -1,4 +1,4 @@
-//! Finds out whether the server of each APIService answers, and fetches its descriptions of itself.
+//! Finds out whether the server of each APIService responds, and fetches its descriptions of itself.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 

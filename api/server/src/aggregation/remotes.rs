@@ -86,7 +86,7 @@ impl Link {
 }
 
 impl Remote {
-    pub fn answers_probes(&self) -> bool {
+    pub fn responds_to_probes(&self) -> bool {
         self.findings.availability == Some(Ok(()))
     }
 
@@ -119,7 +119,8 @@ impl ApiServices {
     pub fn new(builtin: &[Versions], registry: &mut Registry) -> Self {
         let groups = builtin.iter().map(|versions| versions.stored.group.clone());
         let builtin_groups = groups.filter(|group| !is_metrics_group(group)).collect();
-        let (unavailable, failures) = (Family::default(), Family::default());
+        let unavailable = Family::default();
+        let failures = Family::default();
         registry.register(
             "aggregator_unavailable_apiservice",
             "1 while this master's probes of the APIService fail",
@@ -154,7 +155,7 @@ impl ApiServices {
                 let failure = findings.availability.as_ref().and_then(|availability| availability.as_ref().err());
                 let has_failed_before =
                     self.unavailable.get_or_create(&[("name", name.clone())]).set(failure.is_some().into()) == 1;
-                if let Some(why) = failure.filter(|_| !has_failed_before) {
+                if !has_failed_before && let Some(why) = failure {
                     tracing::warn!(name, error = why.message, "an APIService is not available");
                     self.failures.get_or_create(&[("name", name.clone()), ("reason", why.reason.to_owned())]).inc();
                 }

@@ -14,7 +14,7 @@ const SELECTORS: [&str; 2] = ["fieldSelector", "labelSelector"];
 const MAX_PARAMETERS: usize = 1000;
 
 /// The query is encoded again, because servers differ in what they make of `;`, of invalid escapes, of repeated parameters, and of the
-/// values of `watch`. That of a subresource decides nothing, and may be meant for a program behind a proxy.
+/// values of `watch`. The query of a subresource decides nothing, and may be meant for a program behind a proxy.
 ///
 /// # Errors
 /// 400 or 404 for an ambiguous path, 400 for too many parameters.

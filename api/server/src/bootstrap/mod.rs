@@ -266,11 +266,15 @@ impl ApiServer {
         let what = keys::object_path(Some("default"), &name);
         let target = WriteTarget { resource: resource.clone(), namespace: Some("default".to_owned()), name };
         let write = Write::own(&self.writer, context, target);
-        let written =
-            match write.edit(Part::Main, &|stored| fields.iter().for_each(|field| stored.copy_from(&object, field))).await {
-                Err(status) if status.is_not_found() => write.create_if_missing(object).await,
-                edited => edited,
-            };
+        let copy_fields = |stored: &mut Value| {
+            for field in fields {
+                stored.copy_from(&object, field);
+            }
+        };
+        let written = match write.edit(Part::Main, &copy_fields).await {
+            Err(status) if status.is_not_found() => write.create_if_missing(object).await,
+            edited => edited,
+        };
         written.map_err(|status| BootstrapError { what: format!("{} {what}", resource.plural), status })
     }
 }

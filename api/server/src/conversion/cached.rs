@@ -28,7 +28,9 @@ impl Conversions {
         start: Option<&str>,
         limit: usize,
     ) -> Result<Page, Status> {
-        let Some(converter) = Converter::of(self, resource) else { return Ok(snapshot.select(filter, start, limit).await) };
+        let Some(converter) = Converter::for_resource(self, resource) else {
+            return Ok(snapshot.select(filter, start, limit).await);
+        };
         let candidates = filter.before_conversion(resource);
         let mut start = start.map(Arc::<str>::from);
         let mut selected = Vec::new();

@@ -43,7 +43,7 @@ pub struct Converter<'a> {
 
 impl<'a> Converter<'a> {
     /// `None` for a kind without a webhook.
-    pub fn of(conversions: &'a Conversions, resource: &'a Arc<Resource>) -> Option<Self> {
+    pub fn for_resource(conversions: &'a Conversions, resource: &'a Arc<Resource>) -> Option<Self> {
         Some(Self { conversions, resource, webhook: resource.behaviour.conversion_webhook()? })
     }
 

@@ -40,7 +40,7 @@ impl UnconvertedEvents {
         // A watch is only polled while its client reads. Others may wait for the same conversions, so these get their own task.
         let task = tokio::spawn(async move {
             let objects = changes.iter_mut().flat_map(|change| [&mut change.previous, &mut change.current]).flatten().collect();
-            Converter::of(&conversions, &resource).ok_or_else(Status::unknown_path)?.replace(objects).await?;
+            Converter::for_resource(&conversions, &resource).ok_or_else(Status::unknown_path)?.replace(objects).await?;
             let select =
                 |change: ObjectChange| Some(WatchEvent { kind: change.event_type_for(&filter)?, change: Arc::new(change) });
             Ok(changes.into_iter().filter_map(select).collect())

@@ -1,5 +1,5 @@
 //! Conversions for managed fields. Their code cannot wait for a webhook, but it is pure. So it runs until it needs a conversion
-//! that is not known yet, and runs again when the webhook has answered.
+//! that is not known yet, and runs again when the webhook has responded.
 
 use std::{cell::OnceCell, collections::HashMap};
 

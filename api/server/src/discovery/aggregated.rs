@@ -76,7 +76,7 @@ fn group(group: &Group) -> Value {
     let mut entry = json!({ "metadata": if group.name.is_empty() { json!({}) } else { json!({ "name": group.name }) } });
     for Version { name, resources, remote, .. } in &group.versions {
         let resources = remote.map_or_else(|| resources.iter().copied().map(resource).collect(), last_resources);
-        let is_current = remote.is_none_or(|remote| remote.answers_probes() && remote.last_resources().is_some());
+        let is_current = remote.is_none_or(|remote| remote.responds_to_probes() && remote.last_resources().is_some());
         let freshness = if is_current { "Current" } else { "Stale" };
         entry.push("versions", json!({ "version": name, "resources": resources, "freshness": freshness }));
     }

@@ -35,7 +35,7 @@ const FIXED_PATHS: [&str; 11] = [
     "/version",
 ];
 
-/// Answers a request for a path that is neither a resource nor a health check.
+/// Handles a request for a path that is neither a resource nor a health check.
 ///
 /// # Errors
 /// 404 for an unknown group or version.

@@ -25,7 +25,7 @@ pub struct FairnessMetrics {
     limits: [Family<Labels<1>, Gauge>; 3],
 }
 
-/// Those of one FlowSchema, so that a request looks up none.
+/// The metrics of one FlowSchema, kept together so that a request need not look them up.
 pub struct SchemaMetrics {
     pub dispatched: Counter,
     pub waiting: Gauge,
@@ -66,7 +66,9 @@ impl FairnessMetrics {
     }
 
     pub fn show_levels<'a>(&self, levels: impl Iterator<Item = &'a Level>) {
-        self.limits.iter().for_each(Family::clear);
+        for family in &self.limits {
+            family.clear();
+        }
         for level in levels {
             let seats = [level.nominal_seats, level.nominal_seats - level.lendable_seats, level.most_seats];
             for (family, seats) in self.limits.iter().zip(seats) {

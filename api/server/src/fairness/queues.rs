@@ -23,7 +23,7 @@ pub struct Claim {
     pub seats: u64,
 }
 
-pub enum Entry {
+pub enum EnterOutcome {
     Seated,
     /// With its ticket. The receiver gets a message when the request has its seats.
     Waiting(u64, oneshot::Receiver<()>),
@@ -66,35 +66,35 @@ impl Queues {
     pub fn configure(&mut self, levels: impl Iterator<Item = Arc<Level>>) {
         self.levels.retain(|_, queues| !queues.flows.is_empty());
         for level in levels {
-            self.of(&level).level = level.clone();
+            self.level_queues(&level).level = level.clone();
         }
         self.dispatch();
     }
 
-    pub fn enter(&mut self, claim: &Claim) -> Entry {
+    pub fn enter(&mut self, claim: &Claim) -> EnterOutcome {
         let has_room = self.has_room(&claim.level.name, claim.seats);
         let ticket = self.new_ticket();
-        let queues = self.of(&claim.level);
+        let queues = self.level_queues(&claim.level);
         let (flow_seats, flow_waiting) =
             queues.flows.get(&claim.flow).map_or((0, 0), |flow| (flow.seats, flow.waiters.len() as u64));
         if has_room && queues.dispatch_order.is_empty() && flow_waiting == 0 && flow_seats + claim.seats <= claim.flow_seats {
             queues.change(claim.flow, |flow| flow.seats += claim.seats);
-            return Entry::Seated;
+            return EnterOutcome::Seated;
         }
         if queues.waiting >= queues.level.waiting_limit || flow_waiting >= queues.level.waiting_limit_per_flow {
-            return Entry::Refused;
+            return EnterOutcome::Refused;
         }
         let (waiter, seated) = Waiter::new(ticket, claim);
         queues.change(claim.flow, |flow| flow.waiters.push_back(waiter));
         self.dispatch();
-        Entry::Waiting(ticket, seated)
+        EnterOutcome::Waiting(ticket, seated)
     }
 
-    /// Gives up `held` seats, and waits for those of the claim before all other requests of its flow.
+    /// Gives up `held` seats, and waits for the claimed seats before all other requests of its flow.
     pub fn enlarge(&mut self, claim: &Claim, held: u64) -> (u64, oneshot::Receiver<()>) {
         let ticket = self.new_ticket();
         let (waiter, seated) = Waiter::new(ticket, claim);
-        self.of(&claim.level).change(claim.flow, |flow| {
+        self.level_queues(&claim.level).change(claim.flow, |flow| {
             flow.seats -= held;
             flow.waiters.push_front(waiter);
         });
@@ -104,7 +104,7 @@ impl Queues {
 
     /// Ends the wait with this ticket, or frees the seats.
     pub fn leave(&mut self, claim: &Claim, ticket: Option<u64>) {
-        self.of(&claim.level).change(claim.flow, |flow| {
+        self.level_queues(&claim.level).change(claim.flow, |flow| {
             match ticket.and_then(|ticket| flow.waiters.iter().position(|waiter| waiter.ticket == ticket)) {
                 Some(position) => drop(flow.waiters.remove(position)),
                 None => flow.seats -= claim.seats,
@@ -113,9 +113,9 @@ impl Queues {
         self.dispatch();
     }
 
-    /// Those of the flow and of the level, for a request that has its seat.
+    /// The limits on large bodies of the flow and of the level, for a request that has its seat.
     pub fn large_bodies(&mut self, claim: &Claim) -> [Arc<Semaphore>; 2] {
-        let queues = self.of(&claim.level);
+        let queues = self.level_queues(&claim.level);
         let of_flow = &mut queues.flows.entry(claim.flow).or_default().large_bodies;
         [of_flow.get_or_insert_with(|| Arc::new(Semaphore::new(LARGE_BODIES_PER_FLOW))).clone(), queues.large_bodies.clone()]
     }
@@ -125,7 +125,7 @@ impl Queues {
         self.next_ticket
     }
 
-    fn of(&mut self, level: &Arc<Level>) -> &mut LevelQueues {
+    fn level_queues(&mut self, level: &Arc<Level>) -> &mut LevelQueues {
         self.levels.entry(level.name.clone()).or_insert_with(|| LevelQueues {
             level: level.clone(),
             seats: 0,
@@ -159,7 +159,7 @@ impl Queues {
             });
             let Some((_, flow, level)) = first_of_each.min_by_key(|(ticket, ..)| *ticket) else { return };
             let level = level.clone();
-            self.of(&level).change(flow, |flow| {
+            self.level_queues(&level).change(flow, |flow| {
                 if let Some(waiter) = flow.waiters.pop_front() {
                     flow.seats += waiter.seats;
                     // A request that has just given up frees these seats when it leaves.
@@ -177,7 +177,8 @@ impl LevelQueues {
         if let Some(rank) = flow.rank(id) {
             self.dispatch_order.remove(&rank);
         }
-        let (seats, waiting) = (flow.seats, flow.waiters.len() as u64);
+        let seats = flow.seats;
+        let waiting = flow.waiters.len() as u64;
         change(flow);
         self.seats = self.seats + flow.seats - seats;
         self.waiting = self.waiting + flow.waiters.len() as u64 - waiting;
@@ -230,13 +231,13 @@ mod tests {
         queues
     }
 
-    fn is_seated(entry: &mut Entry) -> bool {
-        if let Entry::Waiting(_, seated) = entry
+    fn is_seated(entry: &mut EnterOutcome) -> bool {
+        if let EnterOutcome::Waiting(_, seated) = entry
             && seated.try_recv().is_ok()
         {
-            *entry = Entry::Seated;
+            *entry = EnterOutcome::Seated;
         }
-        matches!(entry, Entry::Seated)
+        matches!(entry, EnterOutcome::Seated)
     }
 
     fn seat_all(queues: &mut Queues, claim: &Claim) -> usize {
@@ -249,11 +250,11 @@ mod tests {
         let mut queues = queues(&[&level]);
         let (flood, quiet) = (claim(&level, 1), claim(&level, 2));
         let mut flooding: Vec<_> = (0..8).map(|_| queues.enter(&flood)).collect();
-        assert!(matches!(flooding[7], Entry::Refused), "four run and three wait");
+        assert!(matches!(flooding[7], EnterOutcome::Refused), "four run and three wait");
         let mut waiting = queues.enter(&quiet);
         assert!(matches!(
             (queues.enter(&claim(&level, 3)), queues.enter(&claim(&level, 4))),
-            (Entry::Waiting(..), Entry::Refused)
+            (EnterOutcome::Waiting(..), EnterOutcome::Refused)
         ));
         assert!(!is_seated(&mut waiting));
         queues.leave(&flood, None);
@@ -289,11 +290,11 @@ mod tests {
         let large = Claim { seats: 2, ..small.clone() };
         let mut entries: Vec<_> = (0..4).map(|_| queues.enter(&small)).collect();
         let (_, mut enlarged) = queues.enlarge(&large, 1);
-        assert!(enlarged.try_recv().is_err() && !is_seated(&mut entries[3]));
+        assert!(enlarged.try_recv() == Err(oneshot::error::TryRecvError::Empty) && !is_seated(&mut entries[3]));
         assert!(is_seated(&mut queues.enter(&claim(&level, 2))), "a flow at its limit blocks no other");
         queues.leave(&small, None);
         assert!(enlarged.try_recv().is_ok());
-        let Entry::Waiting(ticket, _) = entries[3] else { panic!("it waits") };
+        let EnterOutcome::Waiting(ticket, _) = entries[3] else { panic!("it waits") };
         for (claim, ticket) in [(&small, Some(ticket)), (&small, None), (&large, None), (&claim(&level, 2), None)] {
             queues.leave(claim, ticket);
         }

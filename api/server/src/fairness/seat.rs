@@ -13,7 +13,7 @@ use trireme_kinds::status::Status;
 use super::{
     level::Level,
     metrics::SchemaMetrics,
-    queues::{Claim, Entry, Queues},
+    queues::{Claim, EnterOutcome, Queues},
 };
 use crate::limits::timed_permit::TimedPermit;
 
@@ -41,7 +41,7 @@ pub struct Flow {
     pub queue_timeout: Duration,
 }
 
-/// The permission to carry out one request, until it is dropped. The default is that of a request without limits.
+/// The permission to carry out one request, until it is dropped. The default value stands for a request without limits.
 #[derive(Default)]
 pub struct Seat(Option<Held>);
 
@@ -76,9 +76,9 @@ impl Flow {
         let claim = Claim { level: level.clone(), flow: self.id, flow_seats: self.most_seats, seats: 1 };
         let entry = queues.lock().enter(&claim);
         let waiting = match entry {
-            Entry::Seated => None,
-            Entry::Waiting(ticket, seated) => Some((ticket, seated)),
-            Entry::Refused => {
+            EnterOutcome::Seated => None,
+            EnterOutcome::Waiting(ticket, seated) => Some((ticket, seated)),
+            EnterOutcome::Refused => {
                 return Err(
                     self.refusal(if level.waiting_limit == 0 { "concurrency-limit" } else { "queue-full" }, Duration::ZERO)
                 );
@@ -143,7 +143,7 @@ impl Seat {
         let Some(held) = self.0.as_mut().filter(|held| held.large_body.is_empty()) else { return Ok(()) };
         let semaphores = held.flow.class.queues.lock().large_bodies(&held.claim);
         let limit = held.flow.queue_timeout;
-        // That of the flow comes first: a request that waits for it must not hold a permit that other flows need.
+        // The flow's permit comes first: a request that waits for it must not hold a permit that other flows need.
         let acquired = async {
             for semaphore in semaphores {
                 held.large_body.extend(semaphore.acquire_owned().await);

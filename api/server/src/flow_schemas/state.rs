@@ -210,7 +210,7 @@ mod tests {
         assert_eq!(taken.each_ref().map(Vec::len), [163, 157, 471]);
         assert_eq!(of_all(node, "leases").len(), 600);
         let started = Instant::now();
-        assert!(flow(&fairness, &node("late"), "pods").wait_for_seat().await.is_err());
+        assert!(matches!(flow(&fairness, &node("late"), "pods").wait_for_seat().await, Err(status) if status.code == 429));
         assert_eq!(started.elapsed(), NODE_QUEUE_TIMEOUT);
     }
 

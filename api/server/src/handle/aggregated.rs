@@ -58,7 +58,7 @@ pub async fn respond(
         notes.labels = RequestLabels::of_foreign(verb, path);
     } else if let (Route::GroupVersion { .. }, Some((list, _))) = (route, &remote.findings.resources)
         && call.parts.method == Method::GET
-        && remote.answers_probes()
+        && remote.responds_to_probes()
     {
         return Ok(respond::bytes(list.clone(), "application/json"));
     }

@@ -24,7 +24,7 @@ pub struct Browser {
 }
 
 impl Browser {
-    pub fn of(console: &dyn Console, connection: &RequestContext, request: &Request<RequestBody>) -> Self {
+    pub fn from_request(console: &dyn Console, connection: &RequestContext, request: &Request<RequestBody>) -> Self {
         let headers = request.headers();
         let is_mozilla = headers.get(header::USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/"));
         if !is_mozilla && !headers.contains_key("sec-fetch-dest") {
@@ -34,14 +34,16 @@ impl Browser {
         let has_credentials = connection.user.name != ANONYMOUS || headers.contains_key(header::AUTHORIZATION);
         let is_behind_proxy = has_credentials && headers.contains_key("x-forwarded-for");
         Self {
-            needs_sandbox: !is_behind_proxy && ConsoleRoute::of(request.uri().path()).is_none(),
+            needs_sandbox: !is_behind_proxy && ConsoleRoute::from_path(request.uri().path()).is_none(),
             master: headers.get(header::ORIGIN).filter(|origin| origin.to_str().is_ok_and(|it| console.is_master(it))).cloned(),
         }
     }
 
     /// The response if the page of another master only asks what it may send. It may not use the browser's certificates.
     pub fn preflight(&self, request: &Request<RequestBody>) -> Option<Response<ResponseBody>> {
-        self.master.as_ref().filter(|_| request.method() == Method::OPTIONS)?;
+        if self.master.is_none() || request.method() != Method::OPTIONS {
+            return None;
+        }
         let mut response = Response::new(body::empty());
         *response.status_mut() = StatusCode::NO_CONTENT;
         let headers = response.headers_mut();

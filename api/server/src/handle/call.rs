@@ -48,7 +48,7 @@ impl Call {
             include,
             now,
             accepts_gzip: respond::accepts_gzip(self.parts.headers.get(header::ACCEPT_ENCODING)),
-            class: CallerClass::of(&self.context),
+            class: CallerClass::for_caller(&self.context),
             is_recorded: self.context.audit.level() == Level::RequestResponse,
         }
     }

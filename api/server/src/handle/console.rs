@@ -34,7 +34,7 @@ struct Login {
 
 /// How the caller proves who it is, if it is a request that needs to know. Ask before authentication removes the token.
 pub fn proof(connection: &RequestContext, request: &Request<RequestBody>) -> Option<Proof> {
-    ConsoleRoute::of(request.uri().path()).filter(|route| matches!(route, ConsoleRoute::Links | ConsoleRoute::Logout))?;
+    ConsoleRoute::from_path(request.uri().path()).filter(|route| matches!(route, ConsoleRoute::Links | ConsoleRoute::Logout))?;
     if request.headers().contains_key("impersonate-user") {
         None
     } else if connection.user.name == ANONYMOUS {

@@ -44,7 +44,7 @@ impl ApiServer {
         request: Request<RequestBody>,
     ) -> Response<ResponseBody> {
         let console = self.settings.console.as_deref();
-        let browser = console.map(|console| Browser::of(console, &connection, &request)).unwrap_or_default();
+        let browser = console.map(|console| Browser::from_request(console, &connection, &request)).unwrap_or_default();
         if let Some(response) = browser.preflight(&request) {
             return response;
         }
@@ -52,7 +52,7 @@ impl ApiServer {
         let span = tracing::debug_span!("request", method = %request.method(), path = request.uri().path());
         let accepts_gzip = respond::accepts_gzip(request.headers().get(header::ACCEPT_ENCODING));
         let method = request.method().clone();
-        let class = CallerClass::of(&connection);
+        let class = CallerClass::for_caller(&connection);
         let mut trail = self.audit.as_ref().and_then(|audit| Trail::new(audit, &request));
         let mut notes = Notes::default();
 
@@ -115,7 +115,7 @@ impl ApiServer {
             self.flow_schemas.flow_of(&context, &RequestAttributes::new(&parts.method, parts.uri.path(), &route, &query).get());
         let call = Call { context, parts, query, flow: notes.flow.clone() };
         if let Some(console) = self.settings.console.as_deref()
-            && let Some(route) = ConsoleRoute::of(call.parts.uri.path())
+            && let Some(route) = ConsoleRoute::from_path(call.parts.uri.path())
         {
             return Box::pin(console::respond(self, console, &call, route, proof, body)).await;
         }

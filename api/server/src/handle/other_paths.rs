@@ -24,7 +24,7 @@ use crate::{
     },
 };
 
-/// How long discovery waits for the newest CRDs. A master without a quorum then answers with those that it has.
+/// How long discovery waits for the newest CRDs. A master without a quorum then serves the CRDs that it has.
 const DISCOVERY_CATCH_UP_TIMEOUT: Duration = Duration::from_millis(250);
 
 pub async fn respond(

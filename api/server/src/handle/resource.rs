@@ -173,7 +173,7 @@ async fn read_and_run(
         *warnings = request.into_warnings();
         return Ok((response?, seat));
     }
-    let class = CallerClass::of(&request.context);
+    let class = CallerClass::for_caller(&request.context);
     let own_server = server.clone();
     let running = async move {
         let response = match seat.hold_during(run(&own_server, action, &mut request)).await {
@@ -213,7 +213,7 @@ fn cached_size_bytes(server: &ApiServer, request: &ApiRequest) -> Option<usize> 
     Some(object.json.len())
 }
 
-/// Runs the action. The futures are boxed because that of some verbs is large.
+/// Runs the action. The futures are boxed because some verbs have large ones.
 fn run<'a>(
     server: &'a Arc<ApiServer>,
     action: Action,

@@ -37,7 +37,7 @@ const DISCARD_LIMIT_BYTES: usize = 64 * 1024 * 1024;
 /// How much of another server's error message is read.
 const ERROR_LIMIT_BYTES: usize = 64 * 1024;
 
-/// A body in one piece.
+/// A body in one chunk.
 pub fn full(bytes: impl Into<Bytes>) -> ResponseBody {
     Full::new(bytes.into()).map_err(|never: Infallible| match never {}).boxed_unsync()
 }

@@ -67,7 +67,7 @@ impl ListBody {
         Self { resource: list.resource, options, items: items.into_iter(), tail: Some(tail), encoded, compression: None }
     }
 
-    /// The whole list in one piece.
+    /// The whole list in one chunk.
     pub fn into_document(mut self) -> Bytes {
         std::iter::from_fn(|| self.next_plain()).collect::<Vec<_>>().concat().into()
     }

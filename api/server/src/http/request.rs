@@ -77,7 +77,7 @@ impl ApiRequest {
     /// 422 for an invalid `fieldManager`.
     pub fn field_manager(&self) -> Result<&str, Status> {
         let has_option = matches!(self.options_kind, "CreateOptions" | "UpdateOptions" | "PatchOptions");
-        if let Some(name) = self.query.non_empty("fieldManager").filter(|_| has_option) {
+        if has_option && let Some(name) = self.query.non_empty("fieldManager") {
             let findings = Findings::default();
             findings.root(&json!({ "fieldManager": name })).at("fieldManager").manager_name();
             return findings.into_result().map(|_| name).map_err(|errors| invalid_options(self.options_kind, &errors));

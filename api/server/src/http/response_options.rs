@@ -14,6 +14,6 @@ pub struct ResponseOptions {
     pub accepts_gzip: bool,
     /// The caller's class, whose threads do heavy work.
     pub class: CallerClass,
-    /// Whether the audit log gets a copy, which needs the response in one piece.
+    /// Whether the audit log gets a copy, which needs the response in one chunk.
     pub is_recorded: bool,
 }

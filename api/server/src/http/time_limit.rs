@@ -10,7 +10,7 @@ use crate::query::Query;
 /// The longest time for a request that is neither a watch nor a stream. A client can only ask for less.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The timeout of the request: that of the client (`timeout=10s`), but at most [`REQUEST_TIMEOUT`].
+/// The timeout of the request: what the client asks for (`timeout=10s`), but at most [`REQUEST_TIMEOUT`].
 pub fn time_limit(query: &Query) -> Result<Duration, Status> {
     let Some(text) = query.non_empty("timeout") else { return Ok(REQUEST_TIMEOUT) };
     match duration::parse(text).map(|given| Duration::try_from(given).unwrap_or_default()) {

@@ -16,7 +16,7 @@ use super::{body, body::ResponseBody, headers::remove_connection_headers, stream
 /// the connection, or this server shuts down.
 ///
 /// # Errors
-/// 500 when the other server answers neither with the upgrade nor with an error.
+/// 500 when the other server responds neither with the upgrade nor with an error.
 pub fn join(
     client: ClientUpgrade,
     mut response: Response<Incoming>,

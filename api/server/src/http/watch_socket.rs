@@ -26,11 +26,15 @@ pub struct WatchSocket {
 impl WatchSocket {
     /// The parameter `accept`, for web pages, which cannot give a WebSocket that header.
     pub fn accept<'a>(parts: &Parts, query: &'a Query) -> Option<&'a str> {
-        query.non_empty("accept").filter(|_| query.flag("watch") && asks_for(&parts.headers, "websocket"))
+        let accept = query.non_empty("accept")?;
+        if query.flag("watch") && asks_for(&parts.headers, "websocket") { Some(accept) } else { None }
     }
 
     pub fn requested(parts: &mut Parts, context: &RequestContext) -> Option<Box<Self>> {
-        let connection = parts.extensions.remove().filter(|_| asks_for(&parts.headers, "websocket"))?;
+        let connection = parts.extensions.remove()?;
+        if !asks_for(&parts.headers, "websocket") {
+            return None;
+        }
         Some(Box::new(Self { headers: parts.headers.clone(), connection, caller: context.user.name.clone() }))
     }
 

@@ -16,7 +16,7 @@ pub enum CallerClass {
 impl CallerClass {
     pub const ALL: [Self; 4] = [Self::Masters, Self::ControlLoops, Self::Nodes, Self::Others];
 
-    pub fn of(context: &RequestContext) -> Self {
+    pub fn for_caller(context: &RequestContext) -> Self {
         match context.user.name.as_str() {
             _ if context.origin != Origin::Client => Self::ControlLoops,
             SCHEDULER | CONTROLLER_MANAGER => Self::ControlLoops,
@@ -34,14 +34,14 @@ mod tests {
     #[test]
     fn a_token_of_a_controllers_account_does_not_lift_the_limits() {
         let controller = RequestContext::controller("node-controller");
-        assert_eq!(CallerClass::of(&controller), CallerClass::ControlLoops);
-        assert_eq!(CallerClass::of(&RequestContext::of(controller.user)), CallerClass::Others);
+        assert_eq!(CallerClass::for_caller(&controller), CallerClass::ControlLoops);
+        assert_eq!(CallerClass::for_caller(&RequestContext::of(controller.user)), CallerClass::Others);
     }
 
     #[test]
     fn the_leaders_control_loops_are_a_class_of_their_own() {
         for (user, class) in [(SCHEDULER, CallerClass::ControlLoops), ("admin", CallerClass::Masters)] {
-            assert_eq!(CallerClass::of(&RequestContext::master(user)), class, "{user}");
+            assert_eq!(CallerClass::for_caller(&RequestContext::master(user)), class, "{user}");
         }
     }
 }

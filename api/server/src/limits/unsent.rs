@@ -1,7 +1,7 @@
 //! Frees the rest of a list whose client has stopped reading.
 //!
-//! The rest refers to objects of one revision, and keeps them in memory when they are replaced. The body of a response is polled only
-//! while its client reads, so it cannot notice a stalled client by itself.
+//! The unsent part refers to objects of one revision, and keeps them in memory when they are replaced. The body of a response is
+//! polled only while its client reads, so it cannot notice a stalled client by itself.
 
 use std::{sync::Arc, time::Duration};
 

@@ -88,7 +88,7 @@ impl WorkPool {
     }
 
     /// Polls a future on threads of the class. It has no thread while it waits, so its writes can share a round of Raft with
-    /// those of others. Dropping the returned future drops it, too.
+    /// other requests. Dropping the returned future drops it, too.
     pub async fn run_future<F>(&self, class: CallerClass, future: F) -> F::Output
     where
         F: Future<Output: Send + 'static> + Send + 'static,

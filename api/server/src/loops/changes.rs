@@ -14,7 +14,7 @@ pub struct Changes {
 }
 
 impl Changes {
-    pub fn of(cache: Arc<ResourceCache>) -> Self {
+    pub fn all(cache: Arc<ResourceCache>) -> Self {
         Self::selected(cache, Filter::default())
     }
 

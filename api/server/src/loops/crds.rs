@@ -183,10 +183,10 @@ impl Crds {
             };
             let objects: Vec<_> = cache.snapshot(Revision::default()).objects.values().cloned().collect();
             for chunk in objects.chunks(CONCURRENT_DELETIONS) {
-                join_all(chunk.iter().map(|object| self.delete(&crd.versions, object)))
-                    .await
-                    .into_iter()
-                    .try_for_each(ignore_missing)?;
+                let results = join_all(chunk.iter().map(|object| self.delete(&crd.versions, object))).await;
+                for result in results {
+                    ignore_missing(result)?;
+                }
             }
             // Objects with finalizers remain. The subscription ends early if the CRD changes.
             let (_, mut subscription) = cache.snapshot_and_subscribe(Filter::default(), Revision::default());

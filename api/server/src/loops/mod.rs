@@ -47,7 +47,7 @@ const LEADER_LOOPS: [(&str, Start); 13] = [
     ("validatingadmissionpolicy-status-controller", |server, context| statuses::of_policies(server, context).boxed()),
 ];
 
-/// The names of all loops, with that of [`ApiServer::sign_certificates`].
+/// The names of all loops, including the loop of [`ApiServer::sign_certificates`].
 pub fn loop_names() -> impl Iterator<Item = &'static str> {
     LEADER_LOOPS.into_iter().map(|(name, _)| name).chain([signer::SIGNER])
 }

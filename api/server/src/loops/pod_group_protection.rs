@@ -36,7 +36,7 @@ pub async fn run(server: &ApiServer, context: &RequestContext) {
             finalizers.retain(|finalizer| finalizer != FINALIZER);
         }
     };
-    let mut changes = Changes::of(groups.clone());
+    let mut changes = Changes::all(groups.clone());
     loop {
         let _ = tokio::time::timeout(CHECK_INTERVAL, changes.wait()).await;
         edit_all(server, context, &groups, Part::Main, &release).await;

@@ -44,7 +44,7 @@ struct SigningCa {
 
 pub async fn run(server: &ApiServer, context: &RequestContext) {
     let Some(requests) = server.objects.cache_of(BuiltIn::PodCertificateRequests) else { return };
-    let mut changes = Changes::of(requests);
+    let mut changes = Changes::all(requests);
     loop {
         let _ = tokio::time::timeout(CHECK_INTERVAL, changes.wait()).await;
         let open: Vec<_> = changes.objects().values().filter(|request| is_open(request)).cloned().collect();

@@ -50,7 +50,8 @@ const EXPIRY_CHECK_SECONDS: i64 = 10;
 pub async fn run(server: &ApiServer, context: &RequestContext) {
     let context = &context.for_loop("resourcequota-controller");
     let Some(cache) = server.objects.cache_of(BuiltIn::ResourceQuotas) else { return };
-    let (mut changes, mut counters) = (Changes::of(cache.clone()), HashMap::<Arc<str>, Counter>::new());
+    let mut changes = Changes::all(cache.clone());
+    let mut counters = HashMap::<Arc<str>, Counter>::new();
     loop {
         tokio::select! {
             () = changes.wait() => {}
@@ -93,7 +94,7 @@ struct DeviceUse {
 }
 
 impl DeviceUse {
-    fn of(objects: &Objects) -> Option<Self> {
+    fn read(objects: &Objects) -> Option<Self> {
         Some(Self {
             claims: snapshot_of(objects, BuiltIn::ResourceClaims)?,
             classes: snapshot_of(objects, BuiltIn::DeviceClasses)?,
@@ -101,7 +102,7 @@ impl DeviceUse {
         })
     }
 
-    /// The requests of a pod cover one claim: that in its status, or the first one while the status has none.
+    /// The requests of a pod cover one claim: the one in its status, or the first one while the status has none.
     fn add_to(&self, total: &mut Total, namespace: Option<&str>, now: Timestamp) {
         let mut covered_pods = HashSet::new();
         for cached in self.claims.iter(namespace, None) {
@@ -123,7 +124,7 @@ impl DeviceUse {
 struct Counter {
     /// The quota's revision at the last successful count.
     revision: Revision,
-    /// That of the DeviceClasses, which name extended resources.
+    /// The revision of the DeviceClasses, which name extended resources.
     classes_revision: Option<Revision>,
     tallies: BTreeMap<String, Tally>,
 }
@@ -160,13 +161,16 @@ impl Modification for Counter {
             accounting::consumers(&quota).into_iter().map(|name| (name.to_owned(), snapshot(objects, name))).collect();
         let classes_revision = classes_revision(objects);
         let limits_devices = quota.at("spec.hard").entries().any(|(name, _)| extended::may_limit_devices(name));
-        let device_use = DeviceUse::of(objects).filter(|_| limits_devices);
+        let device_use = if limits_devices { DeviceUse::read(objects) } else { None };
         let mut before = mem::take(&mut self.tallies);
         let count = move || {
             let mut tallies = BTreeMap::new();
             let mut totals: BTreeMap<String, Total> = BTreeMap::new();
             for (resource, snapshot) in inputs {
-                let mut tally = before.remove(&resource).filter(|_| snapshot.is_some()).unwrap_or_default();
+                let mut tally = match before.remove(&resource) {
+                    Some(tally) if snapshot.is_some() => tally,
+                    _ => Tally::default(),
+                };
                 totals.extend(snapshot.map(|all| (resource.clone(), tally.count(&resource, &all, namespace.as_deref(), now))));
                 tallies.insert(resource, tally);
             }

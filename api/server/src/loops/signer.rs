@@ -44,7 +44,7 @@ impl ApiServer {
 
     async fn sign_until_dropped(self: Arc<Self>, config: SignerConfig) {
         let Some(cache) = self.objects.cache_of(BuiltIn::CertificateSigningRequests) else { return };
-        let mut changes = Changes::of(cache.clone());
+        let mut changes = Changes::all(cache.clone());
         let context = RequestContext::anonymous().for_loop(ACCOUNT);
         // The revision of each request that has been looked at, and when to look again.
         let mut visited = HashMap::<Arc<str>, (Revision, Timestamp)>::new();

@@ -48,8 +48,8 @@ pub async fn of_flow_schemas(server: &ApiServer, context: &RequestContext) {
         let message = format!("This FlowSchema references the PriorityLevelConfiguration object named {name:?} {ending}");
         set_condition(schema, "Dangling", [status, reason, &message], server.objects.now());
     };
-    let mut of_schemas = Changes::of(schemas.clone());
-    let mut of_levels = Changes::of(levels.clone());
+    let mut of_schemas = Changes::all(schemas.clone());
+    let mut of_levels = Changes::all(levels.clone());
     loop {
         tokio::select! {
             () = of_schemas.wait() => {}
@@ -59,7 +59,7 @@ pub async fn of_flow_schemas(server: &ApiServer, context: &RequestContext) {
     }
 }
 
-/// The warnings of the type checker. As in Kubernetes, they are those of the time when the spec was written.
+/// The warnings of the type checker. As in Kubernetes, they describe the time when the spec was written.
 pub async fn of_policies(server: &ApiServer, context: &RequestContext) {
     let Some(cache) = server.objects.cache_of(BuiltIn::ValidatingAdmissionPolicies) else { return };
     let context = &context.for_loop("validatingadmissionpolicy-status-controller");
@@ -71,7 +71,7 @@ pub async fn of_policies(server: &ApiServer, context: &RequestContext) {
             policy.set("status.typeChecking", json!({ "expressionWarnings": warnings }));
         }
     };
-    let mut changes = Changes::of(cache.clone());
+    let mut changes = Changes::all(cache.clone());
     loop {
         changes.wait().await;
         while !edit_all(server, context, &cache, Part::Status, &change).await {}

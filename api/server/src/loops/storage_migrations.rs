@@ -23,7 +23,7 @@ const ATTEMPTS: usize = 15;
 
 pub async fn run(server: &ApiServer, context: &RequestContext) {
     let Some(migrations) = server.objects.cache_of(BuiltIn::StorageVersionMigrations) else { return };
-    let mut changes = Changes::of(migrations.clone());
+    let mut changes = Changes::all(migrations.clone());
     loop {
         changes.wait().await;
         loop {

@@ -39,7 +39,7 @@ pub async fn run(server: &ApiServer, context: &RequestContext) {
     let (Some(secrets), Some(accounts)) = (cache("secrets"), cache("serviceaccounts")) else { return };
     let filter = Filter::parse(secrets.resource(), None, None, &Query::parse(Some(SELECTOR))).expect("the type is selectable");
     let mut of_secrets = Changes::selected(secrets.clone(), filter.clone());
-    let mut of_accounts = Changes::of(accounts.clone());
+    let mut of_accounts = Changes::all(accounts.clone());
     // Kubernetes has no service account for this controller.
     let context = &RequestContext {
         origin: Origin::InternalLoop,
@@ -81,7 +81,7 @@ struct Handled {
 struct Identities(HashMap<(Arc<str>, u64), Value>);
 
 impl Identities {
-    fn of(&mut self, account: &CachedObject) -> &Value {
+    fn for_account(&mut self, account: &CachedObject) -> &Value {
         self.0.entry((account.path.clone(), account.revision.0)).or_insert_with(|| {
             let uid = metadata::text(&account.value(), "uid").to_owned();
             json!({ "metadata": { "name": account.name(), "namespace": account.namespace(), "uid": uid } })
@@ -127,9 +127,9 @@ impl Controller<'_> {
         let write = self.write(self.secrets.resource(), &secret);
         let [name, uid] = [ACCOUNT_NAME, ACCOUNT_UID].map(|key| object.at("metadata.annotations")[key].text());
         let account = self.accounts.object(&keys::object_path(secret.namespace(), name));
-        let account = account.filter(|account| uid.is_empty() || metadata::text(identities.of(account), "uid") == uid);
+        let account = account.filter(|account| uid.is_empty() || metadata::text(identities.for_account(account), "uid") == uid);
         ignore_refusal(match &account {
-            Some(account) => self.fill(&write, &object, identities.of(account)).await,
+            Some(account) => self.fill(&write, &object, identities.for_account(account)).await,
             None => {
                 let unchanged = DeleteOptions { resource_version: Some(secret.revision.to_string()), ..DeleteOptions::default() };
                 delete_object(write, unchanged).await.map(drop)

@@ -68,7 +68,7 @@ pub async fn respond(
     if method != Method::GET {
         return Err(not_allowed());
     }
-    let class = CallerClass::of(context);
+    let class = CallerClass::for_caller(context);
     let snapshot = api.objects.cache(&request.resource)?.snapshot(api.objects.caches().applied());
     let (objects, _) = snapshot.select(&request.filter, None, usize::MAX).await;
     if objects.len() > SELECTING_OBJECTS_LIMIT && !request.resource.is(BuiltIn::Pods) {

@@ -31,7 +31,7 @@ pub const DESCRIBED: [&str; 9] = [
     "statefulsets.apps",
 ];
 
-/// That of metrics-server: below all other groups, so that `pods` and `nodes` mean the core resources.
+/// The priority that metrics-server has: below all other groups, so that `pods` and `nodes` mean the core resources.
 const PRIORITY: (u32, u32) = (100, 100);
 const WINDOW_DESCRIPTION: &str = "The time over which the CPU usage is averaged.";
 
@@ -75,11 +75,11 @@ pub fn custom_resources() -> Vec<Resource> {
 
 fn unstored(group: &str, version: &Value, plural: &str, kind: &str, scope: &str) -> Resource {
     let names = json!({ "plural": plural, "kind": kind, "listKind": format!("{kind}List") });
-    let definition = json!({
+    let crd = json!({
         "spec": { "group": group, "names": names, "scope": scope, "versions": [version] },
         "status": { "acceptedNames": names, "conditions": [{ "type": "Established", "status": "True" }] },
     });
-    let resource = custom::versions(&definition).and_then(|versions| Arc::into_inner(versions.stored));
+    let resource = custom::versions(&crd).and_then(|versions| Arc::into_inner(versions.stored));
     Resource { storage: None, verbs: vec!["get"], priority: PRIORITY, ..resource.expect("the definition is complete") }
 }
 

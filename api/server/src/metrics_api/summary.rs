@@ -76,15 +76,18 @@ impl Stats {
 pub fn read(summary: &[u8], node: &CachedObject, pods: &[Arc<CachedObject>], now: Timestamp) -> Option<NodeUsage> {
     let summary: Summary = serde_json::from_slice(summary).ok()?;
     let by_uid: HashMap<&str, &PodStats> = summary.pods.iter().flatten().map(|pod| (&*pod.pod_ref.uid, pod)).collect();
-    let of_pod = |pod: &Arc<CachedObject>| {
+    let pod_metrics = |pod: &Arc<CachedObject>| {
         let object = FIELDS.parse(&pod.json).ok()?;
         let containers = containers(&object, by_uid.get(object.at("metadata.uid").text())?)?;
         Some((pod.path.clone(), complete(json!({ "kind": "PodMetrics", "containers": containers }), object, now)))
     };
-    let of_node = summary.node.usage().zip(FIELDS.parse(&node.json).ok());
-    let of_node = of_node
-        .map(|(usage, object)| (node.path.clone(), complete(json!({ "kind": "NodeMetrics", "usage": usage }), object, now)));
-    Some(pods.iter().filter_map(of_pod).chain(of_node).collect())
+    let node_metrics = match (summary.node.usage(), FIELDS.parse(&node.json)) {
+        (Some(usage), Ok(object)) => {
+            Some((node.path.clone(), complete(json!({ "kind": "NodeMetrics", "usage": usage }), object, now)))
+        }
+        _ => None,
+    };
+    Some(pods.iter().filter_map(pod_metrics).chain(node_metrics).collect())
 }
 
 /// `None` while a running container has no numbers: autoscalers would take the sum of the others for the pod's usage.

@@ -50,7 +50,7 @@ async fn measure(api: &Arc<MetricsApi>, request: &ApiRequest) -> Result<Vec<Arc<
     let measured = if request.resource.plural == "nodes" { BuiltIn::Nodes } else { BuiltIn::Pods };
     let snapshot = api.objects.cache_of(measured).ok_or_else(Status::unknown_path)?.snapshot(api.objects.caches().applied());
     let (selected, _) = snapshot.select(&filter, None, usize::MAX).await;
-    let class = CallerClass::of(&request.context);
+    let class = CallerClass::for_caller(&request.context);
     let find_nodes = move || {
         let nodes: BTreeSet<String> = selected.iter().filter_map(|object| node_of(object)).map(str::to_owned).collect();
         (nodes, selected)

@@ -44,7 +44,8 @@ impl Missing {
     /// A batch ends at the old head, so that a compaction sends nothing twice to readers that are up to date.
     pub fn encode(&self, limits: LogLimits) -> Vec<(u64, Bytes)> {
         let mut frames = Vec::new();
-        let (mut batch, mut size_bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut size_bytes = 0;
         for (index, row) in self.rows.iter().enumerate() {
             batch.push(&**row);
             size_bytes += row.path.len() + row.projection.as_ref().map_or(0, String::len);

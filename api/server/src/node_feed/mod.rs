@@ -94,7 +94,9 @@ impl ChangeObserver for NodeFeed {
     fn apply(&self, changes: &[ObservedChange], at: Revision) {
         let changed = rows_of(changes, at);
         let mut rows = self.rows.lock();
-        changed.into_iter().for_each(|row| rows.set(row));
+        for row in changed {
+            rows.set(row);
+        }
         if rows.head == at.0 {
             self.rows_changed.notify_one();
         }

@@ -21,7 +21,9 @@ impl Rows {
     /// For all objects that exist at a revision.
     pub fn filled(rows: Vec<Row>, revision: u64) -> Self {
         let mut filled = Self { floor: revision, head: revision, ..Self::default() };
-        rows.into_iter().for_each(|row| filled.set(row));
+        for row in rows {
+            filled.set(row);
+        }
         filled
     }
 
@@ -48,10 +50,10 @@ impl Rows {
     /// Of the deletions up to a revision, keeps only the newest `kept`.
     pub fn forget_deletions(&mut self, up_to: u64, kept: usize) {
         let deletions = self.by_revision.range(..(up_to + 1, String::new())).filter(|(_, row)| row.projection.is_none());
-        let old: Vec<_> = deletions.rev().skip(kept).map(|(place, _)| place.clone()).collect();
-        for place in old {
-            self.by_revision.remove(&place);
-            let (revision, key) = place;
+        let old: Vec<_> = deletions.rev().skip(kept).map(|(position, _)| position.clone()).collect();
+        for position in old {
+            self.by_revision.remove(&position);
+            let (revision, key) = position;
             self.by_key.remove(&key);
             self.floor = self.floor.max(revision);
         }

@@ -63,9 +63,10 @@ pub fn other_stored_version(resource: &Resource) -> Option<&str> {
     resource.storage.as_ref().map(|storage| &*storage.api_version).filter(|stored| *stored != resource.api_version)
 }
 
-/// The same, unless a webhook converts to it.
+/// Like [`other_stored_version`], but `None` if a webhook does the conversion.
 pub fn locally_converted_version(resource: &Resource) -> Option<&str> {
-    other_stored_version(resource).filter(|_| resource.behaviour.conversion_webhook().is_none())
+    let version = other_stored_version(resource)?;
+    if resource.behaviour.conversion_webhook().is_some() { None } else { Some(version) }
 }
 
 /// Encodes an object for the store.

@@ -88,7 +88,7 @@ pub fn carry_over(new: &mut Value, old: &Value) {
     // Validation refuses any other value than the old one.
     for field in ["uid", "name", "namespace"] {
         let is_missing = metadata.get(field).is_none_or(|value| value.is_null() || value == "");
-        if let Some(value) = old.get(field).filter(|_| is_missing) {
+        if is_missing && let Some(value) = old.get(field) {
             metadata.insert(field.to_owned(), value.clone());
         }
     }

@@ -26,7 +26,7 @@ impl NodeAgent<'_> {
     /// Sends a request to the agent. Its response can be an upgrade.
     ///
     /// # Errors
-    /// When the agent does not answer, or another server has its address.
+    /// When the agent does not respond, or another server has its address.
     pub async fn send(&self, request: Request<RequestBody>) -> Result<Response<Incoming>, NodeError> {
         if self.is_master {
             return Err(NodeError::Address);
@@ -34,7 +34,7 @@ impl NodeAgent<'_> {
         self.client.send(&self.node, self.kind, self.address, request).await
     }
 
-    /// Checks that the node really has its address: its agent answers there, with the node's certificate.
+    /// Checks that the node really has its address: its agent responds there, with the node's certificate.
     ///
     /// # Errors
     /// As [`NodeAgent::send`].
@@ -61,7 +61,7 @@ impl Outbound {
             .as_ref()
             .ok_or_else(|| Status::internal("Internal error occurred: this server has no certificate for node agents"))?;
         let is_master = self.objects.masters().contains(&address);
-        Ok(NodeAgent { client, node: name.to_owned(), kind: AgentKind::of(&node), address, is_master })
+        Ok(NodeAgent { client, node: name.to_owned(), kind: AgentKind::from_node(&node), address, is_master })
     }
 }
 

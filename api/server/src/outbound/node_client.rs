@@ -1,7 +1,7 @@
 //! HTTPS connections to node agents, with a client certificate.
 //!
 //! A node writes the address of its agent into its own Node object, so the address may be false. The client only connects to
-//! addresses that a node can have, and sends a request only if the certificate there is that of the node's agent. The
+//! addresses that a node can have, and sends a request only if the certificate there belongs to the node's agent. The
 //! certificate of a stock kubelet is usually self-signed, so [`KubeletConfig`] can relax that for those nodes alone.
 
 use std::{
@@ -59,7 +59,7 @@ pub enum AgentKind {
 }
 
 impl AgentKind {
-    pub fn of(node: &Value) -> Self {
+    pub fn from_node(node: &Value) -> Self {
         if runs_kubelet(node) { Self::Kubelet } else { Self::Trireme }
     }
 }
@@ -130,7 +130,7 @@ impl NodeClient {
     /// closes the connection.
     ///
     /// # Errors
-    /// When the agent does not answer, or the server at the address is not the agent of this node.
+    /// When the agent does not respond, or the server at the address is not the agent of this node.
     pub async fn send(
         &self,
         node: &str,

@@ -151,7 +151,10 @@ impl Outbound {
     fn node_of_endpoint(&self, namespace: &str, endpoint: &ReadyEndpoint) -> Option<String> {
         let pod = self.objects.cached(BuiltIn::Pods, &format!("{namespace}/{}", endpoint.pod_name.as_ref()?))?.value();
         let has_address = pod.at("status.podIPs").items().iter().any(|own| own["ip"].text().parse() == Ok(endpoint.address.ip()));
-        pod.at("spec.nodeName").as_str().filter(|_| has_address).map(str::to_owned)
+        if !has_address {
+            return None;
+        }
+        pod.at("spec.nodeName").as_str().map(str::to_owned)
     }
 }
 

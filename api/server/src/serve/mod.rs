@@ -49,7 +49,7 @@ const MAX_STREAMS: u32 = 1000;
 const EXPIRY_MARGIN: Duration = Duration::from_secs(5);
 const KEEP_ALIVE: Duration = Duration::from_secs(30);
 /// The limit for the headers of a request (`DefaultMaxHeaderBytes` in Go's `net/http`). The path with its query has a lower one: the
-/// crate `http` holds at most 65,534 bytes, and hyper answers a longer one with 414.
+/// crate `http` holds at most 65,534 bytes, and hyper rejects a longer one with 414.
 const MAX_HEADER_BYTES: u32 = 1 << 20;
 
 #[derive(Debug, thiserror::Error)]
@@ -182,13 +182,20 @@ impl ApiServer {
                     let context = context.clone();
                     async move {
                         let left = expires_at.map(|expires_at| expires_at.duration_since(server.objects.now()));
-                        let is_expired =
-                            left.inspect(|left| server.metrics.observe_certificate(*left)).is_some_and(|left| left.is_negative());
-                        let context = context.filter(|_| !is_expired).unwrap_or_else(|| {
-                            request.extensions_mut().insert(RefusedCertificate);
-                            RequestContext::anonymous()
-                        });
-                        if let Some(end) = expires_at.filter(|_| ConsoleRoute::of(request.uri().path()).is_some()) {
+                        if let Some(left) = left {
+                            server.metrics.observe_certificate(left);
+                        }
+                        let is_expired = left.is_some_and(|left| left.is_negative());
+                        let context = match context {
+                            Some(context) if !is_expired => context,
+                            _ => {
+                                request.extensions_mut().insert(RefusedCertificate);
+                                RequestContext::anonymous()
+                            }
+                        };
+                        if let Some(end) = expires_at
+                            && ConsoleRoute::from_path(request.uri().path()).is_some()
+                        {
                             request.extensions_mut().insert(CertificateEnd(end));
                         }
                         if request.uri().path().starts_with(ADDED_PATHS) {

@@ -36,7 +36,7 @@ use crate::{
         target::{Current, TransactionExtras},
     },
     verbs::delete::{DeleteObject, DeleteOptions},
-    write::{Change, Modification, Plan, PlanError, Write, WriteKind},
+    write::{Modification, Plan, PlanError, PlannedChange, Write, WriteKind},
 };
 
 /// Evicts a pod: deletes it with the options in the body, if its disruption budget allows that.
@@ -76,7 +76,7 @@ impl Modification for Eviction {
             plan.extras.extend(charge_budget(write, &pod.value).await?);
             plan.extras.extend(charge_zone_budget(write, &pod.value)?);
         }
-        if let Change::Put(pod) = &mut plan.change {
+        if let PlannedChange::Put(pod) = &mut plan.change {
             let condition = ["True", "EvictionByEvictionAPI", "Eviction API: evicting"];
             set_condition(pod, "DisruptionTarget", condition, write.objects().now());
             // This gives the condition its empty fields.
@@ -119,8 +119,11 @@ async fn charge_budget(write: &Write<'_>, pod: &Value) -> Result<TransactionExtr
 fn charge_zone_budget(write: &Write<'_>, pod: &Value) -> Result<TransactionExtras, Status> {
     let objects = write.objects();
     let mut extras = TransactionExtras::default();
+    if !true_conditions(pod).contains("Ready") {
+        return Ok(extras);
+    }
     let lease = objects.cached(BuiltIn::Leases, &keys::object_path(Some(BUDGET_NAMESPACE), BUDGET_LEASE));
-    let node = objects.cached(BuiltIn::Nodes, pod.at("spec.nodeName").text()).filter(|_| true_conditions(pod).contains("Ready"));
+    let node = objects.cached(BuiltIn::Nodes, pod.at("spec.nodeName").text());
     let (Some(lease), Some(node), Some(resource)) = (lease, node, objects.resource(BuiltIn::Leases)) else { return Ok(extras) };
     let key = keys::object_key(resource, lease.namespace(), lease.name());
     extras.compares.push(Compare::mod_revision(key.clone(), lease.revision));

@@ -17,14 +17,14 @@ use crate::{
     },
 };
 
-/// Answers a request after its body has been read.
+/// Handles a request after its body has been read.
 pub type DocumentHandler = for<'a> fn(&'a Arc<ApiServer>, &'a mut ApiRequest) -> BoxFuture<'a, Result<ApiResponse, Status>>;
 
-/// Answers a request itself. It can stream both bodies, or take over the connection, and it has no time limit.
+/// Handles a request itself. It can stream both bodies, or take over the connection, and it has no time limit.
 pub type StreamHandler =
     for<'a> fn(&'a Arc<ApiServer>, StreamRequest, RequestBody) -> BoxFuture<'a, Result<Response<ResponseBody>, Status>>;
 
-/// How the server answers requests for a subresource.
+/// How the server handles requests for a subresource.
 pub enum Handler {
     /// GET, PUT and PATCH of the whole object, where only this part can change.
     Part(Part),

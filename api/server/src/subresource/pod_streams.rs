@@ -35,7 +35,7 @@ const STREAMS: [(&str, &str); 4] = [("stdin", "input"), ("stdout", "output"), ("
 /// Runs a command in a container.
 ///
 /// # Errors
-/// Those of [`connect`], and 400 for an unknown container.
+/// The errors of [`connect`], and 400 for an unknown container.
 pub async fn exec(server: &ApiServer, request: StreamRequest) -> Result<Response<ResponseBody>, Status> {
     let mut options = streams(&request.query);
     options.extend(request.query.all("command").map(|part| format!("command={}", percent_encode(part))));
@@ -54,7 +54,7 @@ pub async fn attach(server: &ApiServer, request: StreamRequest) -> Result<Respon
 /// Forwards connections to ports of a pod.
 ///
 /// # Errors
-/// Those of [`connect`].
+/// The errors of [`connect`].
 pub async fn port_forward(server: &ApiServer, request: StreamRequest) -> Result<Response<ResponseBody>, Status> {
     let ports: Vec<&str> = request.query.all("ports").flat_map(|list| list.split(',')).collect();
     let is_port = |text: &&str| text.parse::<i32>().is_ok();

@@ -22,7 +22,7 @@ use crate::{
 /// Passes a request on to the agent of a node, or to another port of the node.
 ///
 /// # Errors
-/// 400 for an invalid name, 403, 404 for an unknown node, and those of [`forward`].
+/// 400 for an invalid name, 403, 404 for an unknown node, and the errors of [`forward`].
 pub async fn node(server: &ApiServer, request: StreamRequest, body: RequestBody) -> Result<Response<ResponseBody>, Status> {
     let target = ProxyTarget::parse("node", &request)?;
     // The agent runs commands for clients that ask for an upgrade.
@@ -49,7 +49,7 @@ pub async fn node(server: &ApiServer, request: StreamRequest, body: RequestBody)
 /// Passes a request on to a pod of a Service.
 ///
 /// # Errors
-/// 400 for an invalid name, 404 for an unknown Service, 503 for one without such a port or without pods, and those of
+/// 400 for an invalid name, 404 for an unknown Service, 503 for one without such a port or without pods, and the errors of
 /// [`forward`].
 pub async fn service(server: &ApiServer, request: StreamRequest, body: RequestBody) -> Result<Response<ResponseBody>, Status> {
     let target = ProxyTarget::parse("service", &request)?;
@@ -61,7 +61,7 @@ pub async fn service(server: &ApiServer, request: StreamRequest, body: RequestBo
 /// Passes a request on to a pod.
 ///
 /// # Errors
-/// 400 for an invalid name and for a pod without an address, 404 for an unknown pod, and those of [`forward`].
+/// 400 for an invalid name and for a pod without an address, 404 for an unknown pod, and the errors of [`forward`].
 pub async fn pod(server: &ApiServer, request: StreamRequest, body: RequestBody) -> Result<Response<ResponseBody>, Status> {
     let target = ProxyTarget::parse("pod", &request)?;
     let pod = read(server, &request, &target.name).await?;
@@ -88,17 +88,15 @@ impl ProxyTarget {
             _ => ("", "", ""),
         };
         let scheme = match scheme {
-            "" | "http" => Some(Scheme::Http),
-            "https" => Some(Scheme::Https),
-            _ => None,
+            "" | "http" if !name.is_empty() => Scheme::Http,
+            "https" if !name.is_empty() => Scheme::Https,
+            _ => return Err(Status::bad_request(format!("invalid {kind} request \"{text}\""))),
         };
-        let scheme = scheme.filter(|_| !name.is_empty());
-        let scheme = scheme.ok_or_else(|| Status::bad_request(format!("invalid {kind} request \"{text}\"")))?;
         Ok(Self { scheme, name: name.to_owned(), port: port.to_owned() })
     }
 }
 
-/// The port with the given number or name. Without one, the first port of the pod, or else that of the scheme.
+/// The port with the given number or name. Without one, the first port of the pod, or else the scheme's default port.
 fn port_of_pod(pod: &Value, target: &ProxyTarget) -> Result<u16, Status> {
     if let Ok(number) = target.port.parse() {
         return Ok(number);

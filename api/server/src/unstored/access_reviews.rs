@@ -34,7 +34,7 @@ pub async fn rules(server: &ApiServer, request: &mut ApiRequest) -> Result<ApiRe
     held.roles.sort_by_cached_key(|(grant, _)| grant.to_string());
     let mut status = list_rules(&held);
     let mut errors = held.missing;
-    if CallerClass::of(&request.context) == CallerClass::Nodes {
+    if CallerClass::for_caller(&request.context) == CallerClass::Nodes {
         status.set("incomplete", true);
         errors.insert("node authorizer does not support user rule resolution".to_owned());
     }
@@ -66,7 +66,8 @@ fn list_rules(held: &Held) -> Value {
 /// `kubectl auth can-i`, and the same question about another user.
 pub async fn access(server: &ApiServer, request: &mut ApiRequest) -> Result<ApiResponse, Status> {
     let review = read(server, request).await?;
-    let (spec, asked) = (&review["spec"], review.at("spec.resourceAttributes"));
+    let spec = &review["spec"];
+    let asked = review.at("spec.resourceAttributes");
     let user = if request.resource.kind == "SelfSubjectAccessReview" { request.context.user.clone() } else { subject(spec) };
     let fields = selector(&asked["fieldSelector"], field_requirement);
     let labels = selector(&asked["labelSelector"], label_requirement);
@@ -90,7 +91,7 @@ pub async fn access(server: &ApiServer, request: &mut ApiRequest) -> Result<ApiR
     }
     let decision = server.access.authorize(&user, &attributes).await;
     let mut status = match &decision {
-        // Callers remember answers, so they must ask another master instead.
+        // Callers cache decisions, so they must ask another master instead.
         Decision::Failed(status) if status.code != 500 => return Err(status.clone()),
         Decision::Failed(status) => return Ok(respond(review, json!({ "allowed": false, "evaluationError": status.message }))),
         Decision::Deny(_) => json!({ "allowed": false, "denied": true }),
@@ -102,7 +103,7 @@ pub async fn access(server: &ApiServer, request: &mut ApiRequest) -> Result<ApiR
     Ok(respond(review, status))
 }
 
-/// A stock kubelet asks whether its caller may use a subresource of its Node. A role binding would answer that too, but it would
+/// A stock kubelet asks whether its caller may use a subresource of its Node. A role binding would allow that too, but it would
 /// also give the masters' certificate permissions in this API, and a node can point that certificate at any address.
 fn is_master_calling_a_kubelet(user: &UserInfo, asked: &Attributes<'_>) -> bool {
     const KUBELET_API: [&str; 7] = ["configz", "healthz", "log", "metrics", "pods", "proxy", "stats"];

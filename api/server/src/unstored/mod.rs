@@ -1,4 +1,4 @@
-//! Kinds whose objects are not stored. The server answers each request itself.
+//! Kinds whose objects are not stored. The server computes each response itself.
 
 mod access_reviews;
 mod components;

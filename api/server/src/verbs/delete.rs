@@ -24,7 +24,9 @@ use crate::{
         metadata,
         target::{Current, TransactionExtras, WriteTarget},
     },
-    write::{Change, Effect, Modification, Plan, PlanError, Write, WriteKind, WriteOutcome, loop_permissions::authorize_loop},
+    write::{
+        Effect, Modification, Plan, PlanError, PlannedChange, Write, WriteKind, WriteOutcome, loop_permissions::authorize_loop,
+    },
 };
 
 const KIND: &str = "DeleteOptions";
@@ -212,7 +214,7 @@ impl Modification for DeleteObject {
             }
         }
         let change = plan_deletion(resource, &current.value, &self.options, write.objects().now());
-        if let Change::Remove(object) = &change {
+        if let PlannedChange::Remove(object) = &change {
             extras.extend(write.admission().release(&write.request(), object).await?);
         }
         Ok(Plan { change, extras, warnings: Vec::new() })
@@ -242,14 +244,14 @@ fn check_preconditions(options: &DeleteOptions, target: &WriteTarget, current: &
 }
 
 /// Decides whether a delete removes the object, or only marks it. No I/O.
-fn plan_deletion(resource: &Resource, object: &Value, options: &DeleteOptions, now: Timestamp) -> Change {
+fn plan_deletion(resource: &Resource, object: &Value, options: &DeleteOptions, now: Timestamp) -> PlannedChange {
     let finalizers = finalizers_for(resource, object, options.propagation);
     let mut object = object.clone();
     metadata::set_finalizers(&mut object, finalizers);
     let running_seconds = metadata::deletion_grace_seconds(&object).unwrap_or(0);
     if metadata::is_being_deleted(&object) && running_seconds > 0 && options.grace_period_seconds.is_none() {
         // A second delete without a grace period does not change the grace period of the first one.
-        return Change::Put(object);
+        return PlannedChange::Put(object);
     }
     if !metadata::is_being_deleted(&object) {
         resource.behaviour.begin_deletion(&mut object, now);
@@ -258,7 +260,7 @@ fn plan_deletion(resource: &Resource, object: &Value, options: &DeleteOptions, n
     let seconds = if let Deletion::Graceful { seconds } = deletion { seconds.max(0) } else { 0 };
     let has_finalizers = !metadata::finalizers(&object).is_empty() && !planted_bug!("delete/finalizers");
     if deletion == Deletion::Now && !has_finalizers {
-        return Change::Remove(object);
+        return PlannedChange::Remove(object);
     }
     if metadata::is_being_deleted(&object) {
         // The grace period of a running deletion can only be shortened.
@@ -275,7 +277,11 @@ fn plan_deletion(resource: &Resource, object: &Value, options: &DeleteOptions, n
         }
     }
     // The response shows a pod as marked even if its grace period is zero.
-    if deletion == (Deletion::Graceful { seconds: 0 }) && !has_finalizers { Change::Remove(object) } else { Change::Put(object) }
+    if deletion == (Deletion::Graceful { seconds: 0 }) && !has_finalizers {
+        PlannedChange::Remove(object)
+    } else {
+        PlannedChange::Put(object)
+    }
 }
 
 /// Sets a shorter grace period, counted from the beginning of the deletion.

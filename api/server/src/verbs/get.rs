@@ -30,7 +30,7 @@ pub async fn get(server: &ApiServer, request: &ApiRequest) -> Result<ApiResponse
     let cache = server.objects.refreshed_cache(&request.resource).await?;
     let found = cache.object(&keys::object_path(request.namespace.as_deref(), name));
     let mut object = found.ok_or_else(|| Status::not_found(&request.resource, name))?;
-    if let Some(converter) = Converter::of(&server.conversions, &request.resource) {
+    if let Some(converter) = Converter::for_resource(&server.conversions, &request.resource) {
         converter.replace(vec![&mut object]).await?;
     }
     Ok(ApiResponse::object(200, &request.resource, object.form(&request.resource, Format::Json)?))

@@ -124,14 +124,14 @@ async fn page_of(
     let revision = snapshot.revision;
     // resourceVersion=0 has no pages, as in Kubernetes (`computeListLimit` in `k8s.io/apiserver/pkg/storage/cacher`).
     let has_pages = options.revision != Some(Revision(0));
-    let limit = options.limit.filter(|_| has_pages).unwrap_or(usize::MAX);
+    let limit = if has_pages { options.limit.unwrap_or(usize::MAX) } else { usize::MAX };
     let token = options.continue_token.as_ref();
     let after = token.map(|token| token.after.as_str());
     let (objects, is_cut) = server.conversions.select(&request.resource, snapshot, filter, after, limit).await?;
     if is_cut && let Ok(cache) = server.objects.cache(&request.resource) {
         cache.pin(snapshot, 0);
     }
-    let last = objects.last().filter(|_| is_cut && filter.selects_everything());
+    let last = if is_cut && filter.selects_everything() { objects.last() } else { None };
     let remaining = last.map(|last| match (token.and_then(|token| token.remaining), after, &filter.namespace) {
         (Some(before), ..) => before.saturating_sub(objects.len() as u64),
         (None, None, None) => (snapshot.objects.len() - objects.len()) as u64,

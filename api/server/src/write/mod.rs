@@ -25,7 +25,7 @@ use trireme_storage::{
 
 use self::locks::{Waited, WriteLocks};
 pub use self::{
-    plan::{Change, Plan, WriteKind},
+    plan::{Plan, PlannedChange, WriteKind},
     writer::Writer,
 };
 pub use crate::admission::PlanError;
@@ -165,7 +165,7 @@ impl<'a> Write<'a> {
     }
 
     pub fn converter(&self) -> Option<Converter<'_>> {
-        Converter::of(&self.writer.conversions, &self.target.resource)
+        Converter::for_resource(&self.writer.conversions, &self.target.resource)
     }
 
     /// Writes one object, with optimistic concurrency.
@@ -286,7 +286,7 @@ impl<'a> Write<'a> {
         node_scope::check(&self.context.user, &self.target, current, modification.kind())?;
         let mut plan = modification.plan(self, current).await?;
         let resource = &self.target.resource;
-        let (Some(converter), Some(stored_version), Change::Put(object)) =
+        let (Some(converter), Some(stored_version), PlannedChange::Put(object)) =
             (self.converter(), other_stored_version(resource), &mut plan.change)
         else {
             return Ok(EncodedPlan::new(resource, plan, current, modification.kind(), self.context)?);
@@ -340,8 +340,8 @@ impl EncodedPlan {
     ) -> Result<Self, Status> {
         let exempt_growth_bytes = size_limit::exempt_growth_bytes(context, resource, kind, &change, current);
         let (effect, object) = match change {
-            Change::Remove(object) => (Effect::Removed, object),
-            Change::Put(object) => (if current.is_some() { Effect::Updated } else { Effect::Created }, object),
+            PlannedChange::Remove(object) => (Effect::Removed, object),
+            PlannedChange::Put(object) => (if current.is_some() { Effect::Updated } else { Effect::Created }, object),
         };
         let stored = to_stored(resource, object)?;
         let before = current.map_or(&[][..], |current| &current.stored);

@@ -1,4 +1,4 @@
-//! Writes that the server makes itself. They go through the same phases as those of clients.
+//! Writes that the server makes itself. They go through the same phases as the writes of clients.
 
 use async_trait::async_trait;
 use serde_json::{Value, json};

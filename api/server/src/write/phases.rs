@@ -18,7 +18,7 @@ use crate::{
         metadata,
         target::{Current, WriteTarget},
     },
-    write::{Change, Plan, PlanError, Write},
+    write::{Plan, PlanError, PlannedChange, Write},
 };
 
 /// Plans the creation of a decoded object.
@@ -44,7 +44,7 @@ pub async fn plan_create_with_managed_fields(write: &Write<'_>, mut object: Valu
     draft.dynamic_request = write.dynamic_request_for(Operation::Create, Part::Main);
     mutate_prepare_validate(write, &mut draft).await?;
     write.admission().allocate_and_validate(&write.request(), &mut draft).await?;
-    Ok(Plan { change: Change::Put(draft.object), extras: draft.extras, warnings: draft.warnings })
+    Ok(Plan { change: PlannedChange::Put(draft.object), extras: draft.extras, warnings: draft.warnings })
 }
 
 /// Plans the replacement of `current` by a decoded object. Removes an object that is being deleted when the update removes its
@@ -76,11 +76,11 @@ pub async fn plan_update_with_managed_fields(
         let mut extras = write.admission().release(&write.request(), old).await?;
         // These comparisons make the write fail if it was admitted without a webhook or a policy that this master has not seen yet.
         extras.compares.append(&mut draft.extras.compares);
-        return Ok(Plan { change: Change::Remove(draft.object), extras, warnings: draft.warnings });
+        return Ok(Plan { change: PlannedChange::Remove(draft.object), extras, warnings: draft.warnings });
     }
     write.admission().allocate_and_validate(&write.request(), &mut draft).await?;
     restore_times_if_unchanged(old, &mut draft.object);
-    Ok(Plan { change: Change::Put(draft.object), extras: draft.extras, warnings: draft.warnings })
+    Ok(Plan { change: PlannedChange::Put(draft.object), extras: draft.extras, warnings: draft.warnings })
 }
 
 /// Runs mutating admission, and then lets the kind prepare and validate the object.

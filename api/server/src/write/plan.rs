@@ -6,7 +6,7 @@ use crate::objects::target::TransactionExtras;
 
 /// The write to the object itself.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Change {
+pub enum PlannedChange {
     Put(Value),
     /// Removes the object. The value is the object that the client gets back.
     Remove(Value),
@@ -15,7 +15,7 @@ pub enum Change {
 /// Everything that the transaction contains.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plan {
-    pub change: Change,
+    pub change: PlannedChange,
     pub extras: TransactionExtras,
     /// For the client.
     pub warnings: Vec<String>,
@@ -23,7 +23,7 @@ pub struct Plan {
 
 impl Plan {
     pub fn put(value: Value) -> Self {
-        Self { change: Change::Put(value), extras: TransactionExtras::default(), warnings: Vec::new() }
+        Self { change: PlannedChange::Put(value), extras: TransactionExtras::default(), warnings: Vec::new() }
     }
 }
 

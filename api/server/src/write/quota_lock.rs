@@ -14,8 +14,8 @@ use crate::objects::{
     target::{TransactionExtras, WriteTarget},
 };
 
-/// The leader sees each commit first, so its queue would win every race against those of other masters. A busy queue therefore
-/// pauses once in this many writes, on average.
+/// The leader sees each commit first, so its queue would win every race against the other masters' queues. A busy queue
+/// therefore pauses once in this many writes, on average.
 const WRITES_PER_PAUSE: u32 = 16;
 const PAUSE: Duration = Duration::from_millis(10);
 

@@ -8,7 +8,7 @@ use trireme_kinds::registry::Resource;
 use crate::{
     caller::context::{Origin, RequestContext},
     objects::{metadata, target::Current},
-    write::plan::{Change, WriteKind},
+    write::plan::{PlannedChange, WriteKind},
 };
 
 /// Removing a finalizer can add an entry to the managed fields. A write that adds more than this does something else as well.
@@ -19,10 +19,10 @@ pub fn exempt_growth_bytes(
     context: &RequestContext,
     resource: &Resource,
     kind: WriteKind,
-    change: &Change,
+    change: &PlannedChange,
     current: Option<&Current>,
 ) -> Option<usize> {
-    let Change::Put(object) = change else { return Some(usize::MAX) };
+    let PlannedChange::Put(object) = change else { return Some(usize::MAX) };
     let is_node = context.node_name().is_some();
     let is_heartbeat = is_node && !resource.is_custom() && matches!(&*resource.plural, "nodes" | "leases");
     // Only the leader itself is fenced without being a control loop. It writes the first objects and the default roles.

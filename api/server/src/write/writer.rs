@@ -57,7 +57,7 @@ impl Writer {
     pub(super) async fn decode(&self, target: &WriteTarget, found: Option<KeyValue>) -> Result<Option<Current>, Status> {
         let Some(KeyValue { value: stored, mod_revision: revision, .. }) = found else { return Ok(None) };
         let resource = &target.resource;
-        let mut value = if let Some(converter) = Converter::of(&self.conversions, resource) {
+        let mut value = if let Some(converter) = Converter::for_resource(&self.conversions, resource) {
             let cache = self.objects.cache(resource)?;
             let path = keys::object_path(target.namespace.as_deref(), &target.name);
             let cached = if cache.is_stale() { None } else { cache.object(&path).filter(|cached| cached.revision == revision) };

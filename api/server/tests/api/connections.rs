@@ -55,5 +55,5 @@ async fn an_old_connection_accepts_no_new_requests() {
     assert_eq!(sender.send_request(get("/version")).await.expect("a response").status(), 200);
     let ended = tokio::time::timeout(CONNECTION_AGE * 20, connection).await.expect("the server asks the client to go");
     ended.expect("no panic").expect("it ends without an error");
-    assert!(sender.send_request(get("/version")).await.is_err());
+    assert!(sender.send_request(get("/version")).await.is_err_and(|error| error.is_canceled() || error.is_closed()));
 }

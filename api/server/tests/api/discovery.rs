@@ -123,7 +123,7 @@ async fn a_custom_kind_is_published_while_it_is_defined() {
     };
     let (given, loosened) = (object(LOOSENED.map(|case| case.0)), object(LOOSENED.map(|case| case.1)));
     let versions = ["v10", "v2", "v11beta2", "v3beta1", "v12alpha1", "foo1", "foo10"];
-    let definition = server.define_widgets(json!({ "type": "object", "properties": { "spec": given } }), &versions).await;
+    let crd = server.define_widgets(json!({ "type": "object", "properties": { "spec": given } }), &versions).await;
 
     let groups = server.send(Method::GET, "/apis", &[AGGREGATED], "").await.json();
     let listed = groups["items"].items().last().expect("a group")["versions"].items().iter().map(|it| it["version"].text());
@@ -139,11 +139,11 @@ async fn a_custom_kind_is_published_while_it_is_defined() {
     assert_eq!(*v3.at("components.schemas")["com.example.v2.Widget"].at("properties.spec"), given);
 
     let describe = json!([{ "op": "add", "path": "/spec/versions/1/schema/openAPIV3Schema/description", "value": "new" }]);
-    assert_eq!(server.patch(&definition, "json", &describe).await.code, 200);
+    assert_eq!(server.patch(&crd, "json", &describe).await.code, 200);
     let moved = server.get(server.get(url).await.headers["location"].to_str().expect("a path")).await.json();
     assert_eq!(moved.at("components.schemas")["com.example.v2.Widget"]["description"], "new");
 
-    server.delete(&definition).await;
+    server.delete(&crd).await;
     server.until("/openapi/v3", |index| index["paths"] == index_before).await;
     assert_eq!(server.send(Method::GET, "/apis", &[AGGREGATED], "").await.body, groups_before);
 }

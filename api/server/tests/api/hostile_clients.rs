@@ -51,13 +51,13 @@ async fn a_master_answers_during_heavy_work() {
     let (reply, responses) = responses_during(&server, Method::PATCH, &format!("{NODE}/status"), STRATEGIC, repeated).await;
     assert_eq!(reply.code, 200, "unknown and repeated fields only cause warnings");
     assert_eq!(reply.headers.get_all("warning").iter().count(), 80, "hyper clients accept a hundred headers");
-    assert!(responses > 3, "only {responses} answers during the request");
+    assert!(responses > 3, "only {responses} responses during the request");
 
     let conditions: Value = (0..80_000).map(|number| json!({ "type": format!("{number:x}") })).collect();
     let patch = json!({ "status": { "conditions": conditions } }).to_string();
     let (reply, responses) = responses_during(&server, Method::PATCH, &format!("{NODE}/status"), STRATEGIC, patch).await;
     assert_eq!(reply.code, 413, "an object has a limit: {}", reply.message());
-    assert!(responses > 3, "only {responses} answers during the request");
+    assert!(responses > 3, "only {responses} responses during the request");
 }
 
 /// Sends a request whose body never ends.
@@ -87,7 +87,7 @@ async fn one_client_does_not_block_others() {
     assert_eq!(server.send_as(agent("a"), Method::GET, "/readyz", &[], "").await.code, 200);
     hanging.iter().for_each(tokio::task::JoinHandle::abort);
     for hung in hanging {
-        assert!(hung.await.is_err());
+        assert!(hung.await.is_err_and(|error| error.is_cancelled()));
     }
     assert_eq!(server.send_as(agent("a"), Method::GET, NODE, &[], "").await.code, 200);
 }

@@ -175,7 +175,7 @@ async fn a_node_cannot_falsify_the_count_of_pods() {
     until_used(&server, json!({ "pods": "1", "cpu": "2", "memory": "0" })).await;
 }
 
-/// Otherwise a watch that resumes after the event of one quota would skip those of the others.
+/// Otherwise a watch that resumes after the event of one quota would skip the events of the others.
 #[tokio::test]
 async fn quotas_that_one_write_charges_get_different_resource_versions() {
     let server = TestServer::start().await.leading();

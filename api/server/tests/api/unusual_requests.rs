@@ -1,4 +1,4 @@
-//! Requests of clients that are not written with client-go. The expected results are those of kube-apiserver 1.34.
+//! Requests of clients that are not written with client-go. The expected results come from kube-apiserver 1.34.
 
 use http::Method;
 use serde_json::json;

@@ -25,7 +25,7 @@ pub struct Document {
 
 impl Document {
     /// `None` for a stream, and for a document that is too large, or that an event of this level does not need.
-    pub async fn of(response: &mut Response<ResponseBody>, level: Level) -> Option<Self> {
+    pub async fn from_response(response: &mut Response<ResponseBody>, level: Level) -> Option<Self> {
         let is_needed = level == Level::RequestResponse || !response.status().is_success();
         let limit = if is_needed { SIZE_LIMIT_BYTES } else { SUCCESS_LIMIT_BYTES };
         response.extensions().get().filter(|DocumentLength(length)| *length <= limit)?;

@@ -87,7 +87,9 @@ impl Trail {
             notes: AuditNotes::new(detail),
             detail,
             omitted,
-            class: caller.as_deref().map_or_else(|| CallerClass::of(&RequestContext::anonymous()), CallerClass::of),
+            class: caller
+                .as_deref()
+                .map_or_else(|| CallerClass::for_caller(&RequestContext::anonymous()), CallerClass::for_caller),
             is_long_running: attributes.verb == "watch" || LONG_RUNNING_SUBRESOURCES.contains(&attributes.subresource),
             last_stage: Stage::ResponseComplete,
         });
@@ -142,7 +144,7 @@ impl Recording {
         if !self.event.fields.has("objectRef") && code < 400 {
             return;
         }
-        let (status, json) = match Document::of(response, detail.level).await {
+        let (status, json) = match Document::from_response(response, detail.level).await {
             Some(large) if large.bytes.len() > HEAVY_BYTES => {
                 self.audit.work_pool.run(self.class, move || large.read(detail)).await
             }

@@ -12,7 +12,7 @@ pub struct Token<'a> {
     pub text: &'a str,
     /// The hash of `text`.
     pub digest: Digest,
-    /// The token must be meant for one of these: those of a TokenReview, or else those of the server.
+    /// The token must be meant for one of these: the audiences in a TokenReview, or else the server's own.
     pub audiences: &'a [String],
 }
 

@@ -24,7 +24,8 @@ fn take_from_protocols(headers: &mut HeaderMap) -> Result<Option<String>, Malfor
     let offered = || values.iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b',')).map(<[u8]>::trim_ascii);
     let mut tokens = offered().filter_map(|protocol| protocol.strip_prefix(PROTOCOL_PREFIX));
     let Some(first) = tokens.next() else { return Ok(None) };
-    let token = BASE64_URL_SAFE_NO_PAD.decode(first).ok().filter(|_| tokens.next().is_none());
+    let is_only_token = tokens.next().is_none();
+    let token = if is_only_token { BASE64_URL_SAFE_NO_PAD.decode(first).ok() } else { None };
     let others = offered().filter(|protocol| !protocol.is_empty() && !protocol.starts_with(PROTOCOL_PREFIX));
     let others: Vec<u8> = others.flat_map(|protocol| b",".iter().chain(protocol)).skip(1).copied().collect();
     headers.remove(header::SEC_WEBSOCKET_PROTOCOL);

@@ -1,6 +1,6 @@
 //! Logins to the console: one-time links, and the sessions that they give to the holder of a client certificate.
 //!
-//! A link hands over a token: the one with which it was asked for, or that of a new session. Both are records in the store, so every
+//! A link hands over a token: the token that requested the link, or a new session's token. Both are records in the store, so every
 //! master knows them, and a link works once in the whole cluster.
 //!
 //! - **Invariant**: the store has only hashes of secrets, and tokens that are encrypted with them. A snapshot logs nobody in.
@@ -163,7 +163,7 @@ impl Access {
         Ok(link.text)
     }
 
-    /// Deletes the records that have ended, and those of the user that would be too many with two more.
+    /// Deletes the records that have ended, and as many of the user's records as are needed to make room for two more.
     async fn make_room(&self, user: &UserInfo, owner: &str, now: Timestamp) -> Result<Vec<Operation>, Status> {
         let request = RangeRequest { content: RangeContent::KeysOnly, ..RangeRequest::new(keys_between(now, Timestamp::MAX)) };
         let records = self.objects.store().range(request).await.map_err(|error| status_of(&error))?.key_values;
@@ -189,7 +189,10 @@ impl Access {
         let compares = vec![Compare::mod_revision(link.key(), record.mod_revision)];
         let deletion = Transaction { compares, success: vec![Operation::delete(link.key())], ..Transaction::default() };
         let is_first = self.change_logins(deletion).await?;
-        link.open(record.value.into()).filter(|_| is_first).ok_or_else(refusal)
+        if !is_first {
+            return Err(refusal());
+        }
+        link.open(record.value.into()).ok_or_else(refusal)
     }
 
     /// A token of another kind stays valid.
@@ -274,7 +277,10 @@ impl TokenAuthenticator for Sessions {
     }
 
     async fn authenticate(&self, access: &Access, token: &Token<'_>) -> Result<Option<Authenticated>, TokenError> {
-        let Some(session) = Ticket::parse(SESSION, token.text).filter(|_| access.config.has_console) else { return Ok(None) };
+        if !access.config.has_console {
+            return Ok(None);
+        }
+        let Some(session) = Ticket::parse(SESSION, token.text) else { return Ok(None) };
         let record = access.find_login(&session).await.map_err(|_| TokenError::Busy)?;
         let user = record.and_then(|record| access.user_of_session(&record));
         let user = user.ok_or_else(|| TokenError::Invalid("the session has ended".to_owned()))?;

@@ -49,7 +49,10 @@ impl TokenAuthenticator for BootstrapTokens {
         let secret = BootstrapSecret(cached.value());
         // The time that it takes to compare hashes tells nothing about the secret.
         let is_same = digest(secret.token_for("authentication")?.secret.as_bytes()) == digest(given.secret.as_bytes());
-        let groups = secret.groups().filter(|_| is_same && now < secret.expires_at())?;
+        let groups = secret.groups()?;
+        if !is_same || now >= secret.expires_at() {
+            return None;
+        }
         let user = Arc::new(UserInfo { name: secret.user_name(), groups, ..UserInfo::default() }.authenticated());
         known.insert(token.digest, (user.clone(), cached.revision), cached.json.len(), secret.expires_at());
         Some(for_this_server(user))

@@ -52,9 +52,9 @@ impl<'a> Attributes<'a> {
     pub fn forbidden(&self, user: &str, why: &str) -> Status {
         let Self { verb, group, resource, subresource, namespace, name, .. } = *self;
         let target = self.url.map(|url| format!("path {url:?}")).unwrap_or_else(|| {
-            let place =
+            let scope =
                 if namespace.is_empty() { "at the cluster scope".to_owned() } else { format!("in the namespace {namespace:?}") };
-            format!("resource {:?} in API group {group:?} {place}", joined(resource, "/", subresource))
+            format!("resource {:?} in API group {group:?} {scope}", joined(resource, "/", subresource))
         });
         let refusal = format!("User {user:?} cannot {verb} {target}");
         let refusal = refusal.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");

@@ -217,7 +217,9 @@ fn node(user: &str) -> Option<&str> {
 fn with_implied_groups(mut user: UserInfo, mode: Mode) -> UserInfo {
     if matches!(mode, Mode::AssociatedNode | Mode::ArbitraryNode) {
         user.groups = vec![NODES.to_owned()];
-    } else if let Some((namespace, name)) = service_account(&user.name).filter(|_| user.groups.is_empty()) {
+    } else if user.groups.is_empty()
+        && let Some((namespace, name)) = service_account(&user.name)
+    {
         user.groups = UserInfo::service_account(namespace, name).groups;
     }
     let implied = if user.name == ANONYMOUS { UNAUTHENTICATED } else { AUTHENTICATED };

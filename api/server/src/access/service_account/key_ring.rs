@@ -24,7 +24,7 @@ pub struct KeyRing {
 impl KeyRing {
     pub fn recently_trusted(&self, id: &str, now: Timestamp) -> Option<Arc<KeyRecord>> {
         let (second, records) = &*self.recently_trusted.lock();
-        records.get(id).filter(|_| *second == now.as_second()).cloned()
+        if *second == now.as_second() { records.get(id).cloned() } else { None }
     }
 
     pub fn remember(&self, id: &str, record: Arc<KeyRecord>, now: Timestamp) {

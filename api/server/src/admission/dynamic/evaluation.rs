@@ -1,7 +1,7 @@
 //! Evaluates the expressions of a policy or of match conditions for one request.
 //!
 //! Most are so cheap that they run on the request's own thread. The others start again on the work pool. Evaluation cannot wait,
-//! so it also starts again after the authorizer has answered its questions.
+//! so it also starts again after the authorizer has decided the access checks that it needs.
 
 use std::{
     borrow::Cow,
@@ -32,13 +32,13 @@ const LIGHT_BUDGET: u64 = 20_000;
 impl<'a> Inputs<'a> {
     pub fn new(subject: &Subject<'_>, view: &'a View<'_>, params: &'a Value, needs: Needs) -> Self {
         let request = subject.request;
-        let namespace = (needs.namespace && request.namespace.is_some()).then(|| subject.namespace().ok());
+        let namespace = if needs.namespace && request.namespace.is_some() { subject.namespace().ok() } else { None };
         Self {
             object: Cow::Borrowed(&view.object),
             old: Cow::Borrowed(&view.old),
             params: Cow::Borrowed(params),
             request: if needs.request { request.to_json(&view.resource) } else { Value::Null },
-            namespace: namespace.flatten().map(|namespace| namespace.value()).unwrap_or_default(),
+            namespace: namespace.map(|namespace| namespace.value()).unwrap_or_default(),
             request_resource: AccessCheck::default(),
         }
     }
@@ -58,26 +58,26 @@ impl<'a> Inputs<'a> {
     }
 }
 
-type Responses = HashMap<AccessCheck, AccessDecision>;
+type Decisions = HashMap<AccessCheck, AccessDecision>;
 
 /// One run of a job.
 struct Run<T> {
     result: T,
     has_run_out: bool,
-    /// If there are any, the result is a guess.
-    unanswered: Vec<AccessCheck>,
+    /// The access checks that the authorizer has not decided yet. If there are any, the result is only a guess.
+    undecided: Vec<AccessCheck>,
 }
 
-fn run<T>(inputs: &Inputs<'_>, responses: &Responses, budget_limit: u64, job: impl Fn(&Evaluator<'_>) -> T) -> Run<T> {
-    let unanswered = RefCell::new(Vec::new());
+fn run<T>(inputs: &Inputs<'_>, decisions: &Decisions, budget_limit: u64, job: impl Fn(&Evaluator<'_>) -> T) -> Run<T> {
+    let undecided = RefCell::new(Vec::new());
     let authorize = |check: &AccessCheck| {
-        responses.get(check).cloned().unwrap_or_else(|| {
-            unanswered.borrow_mut().push(check.clone());
+        decisions.get(check).cloned().unwrap_or_else(|| {
+            undecided.borrow_mut().push(check.clone());
             AccessDecision::default()
         })
     };
     let evaluator = Evaluator { inputs, authorize: &authorize, budget_limit, has_run_out: Cell::new(false) };
-    Run { result: job(&evaluator), has_run_out: evaluator.has_run_out.get(), unanswered: unanswered.take() }
+    Run { result: job(&evaluator), has_run_out: evaluator.has_run_out.get(), undecided: undecided.take() }
 }
 
 impl Dynamic {
@@ -88,24 +88,26 @@ impl Dynamic {
         Job: Fn(&Evaluator<'_>) -> T + Clone + Send + Sync + 'static,
     {
         tokio::task::consume_budget().await;
-        let mut responses = Responses::new();
-        let light = run(&inputs, &responses, LIGHT_BUDGET, &job);
+        let mut decisions = Decisions::new();
+        let light = run(&inputs, &decisions, LIGHT_BUDGET, &job);
         if !light.has_run_out {
             return light.result;
         }
         let inputs = Arc::new(inputs.into_owned(request));
         loop {
             let work = {
-                let (inputs, responses, job) = (inputs.clone(), responses.clone(), job.clone());
-                move || run(&inputs, &responses, u64::MAX, job)
+                let inputs = inputs.clone();
+                let decisions = decisions.clone();
+                let job = job.clone();
+                move || run(&inputs, &decisions, u64::MAX, job)
             };
-            let full = self.work_pool.run(CallerClass::of(request.context), work).await;
-            if full.unanswered.is_empty() {
+            let full = self.work_pool.run(CallerClass::for_caller(request.context), work).await;
+            if full.undecided.is_empty() {
                 return full.result;
             }
-            for check in full.unanswered {
+            for check in full.undecided {
                 let decision = Box::pin(self.decide(&request.context.user, &check)).await;
-                responses.insert(check, decision);
+                decisions.insert(check, decision);
             }
         }
     }

@@ -157,7 +157,7 @@ impl Dynamic {
     }
 
     async fn in_version(&self, kind: &Arc<Resource>, mut objects: Vec<Arc<CachedObject>>) -> Result<Vec<Value>, Status> {
-        if let Some(converter) = Converter::of(&self.conversions, kind) {
+        if let Some(converter) = Converter::for_resource(&self.conversions, kind) {
             converter.replace(objects.iter_mut().collect()).await?;
         }
         objects.iter().map(|object| form::parse(&object.form(kind, Format::Json)?)).collect()

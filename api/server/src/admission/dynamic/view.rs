@@ -71,7 +71,7 @@ impl Dynamic {
         if object.is_null() || request.has_document() || object["apiVersion"] == *to.api_version {
             return Ok(object);
         }
-        let Some(converter) = Converter::of(&self.conversions, to) else {
+        let Some(converter) = Converter::for_resource(&self.conversions, to) else {
             return form::convert(to, object.into_owned(), &to.api_version).map(Cow::Owned);
         };
         Box::pin(converter.convert(&object, &to.api_version)).await.map(Cow::Owned)

@@ -18,7 +18,7 @@ use crate::{
 /// Checks the key and the addresses that are new in a Node.
 ///
 /// # Errors
-/// Those of the store.
+/// The errors of the store.
 pub async fn refusal(
     objects: &Objects,
     outbound: &Outbound,
@@ -47,9 +47,9 @@ pub async fn refusal(
     // Machines are shared, addresses are reused, and the holder's address may be the false one. So the certificate decides.
     if !holders.is_empty()
         && let (Some(client), Some(agent)) = (outbound.node_client(), agent_address(new))
-        && let Ok(connection) = client.connect(node, AgentKind::of(new), agent).await
+        && let Ok(connection) = client.connect(node, AgentKind::from_node(new), agent).await
     {
-        match AgentKind::of(new) {
+        match AgentKind::from_node(new) {
             AgentKind::Trireme => holders.retain(|address, _| !is_certified_for(&connection, *address)),
             // Its certificate may be self-signed, so it proves only the address at which it has responded.
             AgentKind::Kubelet => drop(holders.remove(&agent.ip())),

@@ -55,9 +55,12 @@ impl Plugin for AlwaysPullImages {
 
     /// A webhook may have changed a policy back.
     async fn validate(&self, write: &WriteRequest<'_>, draft: &Draft<'_>) -> Result<TransactionExtras, Status> {
-        let places =
+        if !has_new_image(draft) {
+            return Ok(TransactionExtras::default());
+        }
+        let policy_fields =
             CONTAINER_LISTS.map(|list| (list, "imagePullPolicy")).into_iter().chain([("spec.volumes", "image.pullPolicy")]);
-        for (list, field) in places.filter(|_| has_new_image(draft)) {
+        for (list, field) in policy_fields {
             for (position, item) in draft.object.at(list).items().iter().enumerate() {
                 if let Some(other) = item.at(field).as_str().filter(|policy| *policy != "Always") {
                     let error = FieldError::not_supported(format!("{list}[{position}].{field}"), other, &["Always"]);
@@ -98,9 +101,12 @@ impl Plugin for ExtendedResourceToleration {
     }
 
     async fn mutate(&self, _write: &WriteRequest<'_>, Draft { object: pod, part, .. }: &mut Draft<'_>) -> Result<(), Status> {
+        if *part != Part::Main {
+            return Ok(());
+        }
         let requested = containers(pod).flat_map(|container| container.at("resources.requests").entries());
         let names: BTreeSet<String> = requested.map(|(name, _)| name.clone()).filter(|name| is_extended(name)).collect();
-        for name in names.into_iter().filter(|_| *part == Part::Main) {
+        for name in names {
             let toleration = json!({ "key": name, "operator": "Exists", "effect": "NoSchedule" });
             if !pod.at("spec.tolerations").items().contains(&toleration) {
                 pod.push("spec.tolerations", toleration);

@@ -1,4 +1,4 @@
-//! The rules of the levels `baseline` and `restricted`, in each version. Messages are those of Kubernetes.
+//! The rules of the levels `baseline` and `restricted`, in each version. The messages are the same as in Kubernetes.
 
 use std::collections::BTreeSet;
 

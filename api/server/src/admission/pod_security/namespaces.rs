@@ -93,11 +93,20 @@ fn sample(pods: &[Arc<CachedObject>]) -> Vec<&Arc<CachedObject>> {
 }
 
 fn check_pods(namespace: &str, pods: &[Arc<CachedObject>], standard: Standard, config: &PodSecurityConfig) -> Vec<String> {
-    let (checked, mut by_rules) = (sample(pods), HashMap::<String, (&str, usize)>::new());
+    let checked = sample(pods);
+    // For each set of violated rules: the first pod by name, and the number of other pods.
+    let mut by_rules = HashMap::<String, (&str, usize)>::new();
     for (name, pod) in checked.iter().map(|pod| (pod.name(), pod.value())) {
-        if let Some(found) = violations(&pod, standard).filter(|_| !config.exemptions.has_runtime_of(&pod)) {
-            let add = |(first, others): &mut (_, usize)| (*first, *others) = (name.min(*first), *others + 1);
-            by_rules.entry(found.names()).and_modify(add).or_insert((name, 0));
+        if let Some(found) = violations(&pod, standard)
+            && !config.exemptions.has_runtime_of(&pod)
+        {
+            by_rules
+                .entry(found.names())
+                .and_modify(|(first, others)| {
+                    *first = name.min(*first);
+                    *others += 1;
+                })
+                .or_insert((name, 0));
         }
     }
     let checked = checked.len();

@@ -149,7 +149,7 @@ mod tests {
         assert_eq!(reserved, [256, 16, 0]);
         assert_eq!(largest.address(largest.size() - 1).to_string(), "10.255.255.254");
         for broken in ["", "10.0.0.0", "10.0.0.0/33", "x/8", "10.0.0.0/31", "fd00::/63", "fd00::/127", "fd00::/129"] {
-            assert!(broken.parse::<ServiceCidr>().is_err(), "{broken}");
+            assert_eq!(broken.parse::<ServiceCidr>(), Err(ConfigError::ServiceCidr(broken.to_owned())));
         }
     }
 
@@ -163,6 +163,6 @@ mod tests {
         assert_eq!("10.0.0.0/30".parse::<ServiceCidrs>().unwrap().dns(), None);
         assert_eq!("10.96.0.0/12".parse(), Ok(ServiceCidrs::default()));
         assert!("10.96.0.0/12,10.0.0.0/16".parse::<ServiceCidrs>().unwrap_err().to_string().contains("same address family"));
-        assert!("10.96.0.0/12,fd00::/112,10.0.0.0/16".parse::<ServiceCidrs>().is_err());
+        assert!(matches!("10.96.0.0/12,fd00::/112,10.0.0.0/16".parse::<ServiceCidrs>(), Err(ConfigError::ServiceCidr(_))));
     }
 }

@@ -34,7 +34,7 @@ pub fn put(objects: &Objects, address: IpAddr, owner: &str, seen: Revision) -> T
     }
 }
 
-/// Makes the objects agree with the allocations. A change that meets a newer allocation or object is left out.
+/// Makes the objects agree with the allocations. A change that conflicts with a newer allocation or object is left out.
 pub async fn repair(objects: &Objects, context: &RequestContext) -> Result<(), Status> {
     let Some(resource) = objects.resource(BuiltIn::IpAddresses) else { return Ok(()) };
     let allocations = allocated_addresses(objects).await?;

@@ -58,8 +58,10 @@ impl Plugin for ServiceAllocator {
         if draft.part != Part::Main {
             return Ok(());
         }
-        let (objects, spec, old) = (write.objects, draft.object.place("spec"), &draft.old.unwrap_or(&Value::Null)["spec"]);
-        let held = Allocations::of(old);
+        let objects = write.objects;
+        let spec = draft.object.place("spec");
+        let old = &draft.old.unwrap_or(&Value::Null)["spec"];
+        let held = Allocations::from_spec(old);
         let ranges = open_ranges(objects, &self.configured);
         let mut errors = set_ip_families(spec, old, &self.configured.families());
         if errors.is_empty() && needs_cluster_ip(spec) {
@@ -73,20 +75,20 @@ impl Plugin for ServiceAllocator {
             allocate_addresses(write, spec, &ranges, self.configured.kubernetes_service()).await?;
         }
         allocate_ports(objects, self.node_ports, spec, draft.old).await?;
-        let wanted = Allocations::of(spec);
+        let wanted = Allocations::from_spec(spec);
         draft.extras.extend(wanted.without(&held).acquire(write, &ranges));
         draft.extras.extend(held.without(&wanted).release());
         Ok(())
     }
 
     async fn release(&self, _: &WriteRequest<'_>, service: &Value) -> Result<TransactionExtras, Status> {
-        Ok(Allocations::of(&service["spec"]).release())
+        Ok(Allocations::from_spec(&service["spec"]).release())
     }
 }
 
 /// The keys that allocate the addresses and node ports of a Service. The value of each is the Service's path.
 pub fn allocation_keys(service: &Value) -> Vec<String> {
-    Allocations::of(&service["spec"]).keys().collect()
+    Allocations::from_spec(&service["spec"]).keys().collect()
 }
 
 /// The addresses and node ports of one Service.
@@ -97,7 +99,7 @@ struct Allocations {
 }
 
 impl Allocations {
-    fn of(spec: &Value) -> Self {
+    fn from_spec(spec: &Value) -> Self {
         if !needs_cluster_ip(spec) {
             return Self::default();
         }
@@ -142,7 +144,7 @@ async fn check_addresses(
     held: &Allocations,
     ranges: &[OpenRange],
 ) -> Result<Vec<FieldError>, Status> {
-    for address in Allocations::of(spec).without(held).addresses {
+    for address in Allocations::from_spec(spec).without(held).addresses {
         let why = if !ranges.iter().any(|range| range.addresses.contains(address)) {
             "the provided network does not match the current range"
         } else if is_address_taken(objects, address).await? {
@@ -204,7 +206,7 @@ async fn allocate_addresses(
 }
 
 async fn allocate_ports(objects: &Objects, range: NodePortRange, spec: &mut Value, old: Option<&Value>) -> Result<(), Status> {
-    let mut own = Allocations::of(spec).ports;
+    let mut own = Allocations::from_spec(spec).ports;
     if needs_node_ports(spec) {
         let mut assigned = AssignedPorts::default();
         for port in spec["ports"].items().iter() {
@@ -212,9 +214,9 @@ async fn allocate_ports(objects: &Objects, range: NodePortRange, spec: &mut Valu
         }
         for port in spec.items_mut("ports").iter_mut().filter(|port| !port.has("nodePort")) {
             // As in Kubernetes, only a new Service shares numbers.
-            let number = match assigned.shared_number(port).filter(|_| old.is_none()) {
-                Some(number) => number,
-                None => free_port(objects, range, &own).await?,
+            let number = match assigned.shared_number(port) {
+                Some(number) if old.is_none() => number,
+                _ => free_port(objects, range, &own).await?,
             };
             own.insert(number);
             port.set("nodePort", number);
@@ -262,10 +264,10 @@ mod tests {
             "type": "NodePort", "clusterIP": "10.96.0.9", "clusterIPs": ["10.96.0.9", "fd00::9"],
             "ports": [{ "port": 80, "nodePort": 30001 }, { "port": 1 }],
         });
-        let allocations = Allocations::of(&node_port);
+        let allocations = Allocations::from_spec(&node_port);
         assert_eq!(allocations.addresses, BTreeSet::from(["10.96.0.9".parse().unwrap(), "fd00::9".parse().unwrap()]));
         assert_eq!(allocations.ports, BTreeSet::from([30001]));
-        assert_eq!(Allocations::of(&json!({ "clusterIP": "None", "clusterIPs": ["None"] })), Allocations::default());
+        assert_eq!(Allocations::from_spec(&json!({ "clusterIP": "None", "clusterIPs": ["None"] })), Allocations::default());
     }
 
     #[test]

@@ -40,7 +40,7 @@ pub struct OpenRange {
     pub guard: Option<Compare>,
 }
 
-/// The configured ranges, and then those of the ServiceCIDRs that are not being deleted.
+/// The configured ranges, and then the ranges of the ServiceCIDRs that are not being deleted.
 pub fn open_ranges(objects: &Objects, configured: &ServiceCidrs) -> Vec<OpenRange> {
     let mut ranges: Vec<OpenRange> = configured.all().map(|addresses| OpenRange { addresses, guard: None }).collect();
     let resource = objects.resource(BuiltIn::ServiceCidrs);
@@ -56,7 +56,8 @@ pub fn open_ranges(objects: &Objects, configured: &ServiceCidrs) -> Vec<OpenRang
     ranges
 }
 
-/// Prefers the earlier ranges, and never takes `own_address`, that of the Service `kubernetes`. `None` if all ranges of the family are full.
+/// Prefers the earlier ranges, and never takes `own_address`, which belongs to the Service `kubernetes`. `None` if all
+/// ranges of the family are full.
 pub async fn free_address(
     objects: &Objects,
     ranges: &[OpenRange],

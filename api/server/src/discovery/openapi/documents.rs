@@ -1,6 +1,6 @@
 //! The OpenAPI documents of a server. Each is made when a client first asks for it, and then kept compressed.
 //!
-//! A document's hash is that of its input. The index and the response to a client with a current copy thus need no document.
+//! A document's hash is computed from its input. The index and the response to a client with a current copy thus need no document.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -37,17 +37,22 @@ impl Documents {
         self.remotes = remotes;
         let build = Sha512::new_with_prefix(format!("{version:?}"));
         let mut hashes = BTreeMap::new();
-        let mut of_all = Sha512::new();
+        let mut hash_of_all = Sha512::new();
         for section in self.own_sections(catalogue) {
             let hash = build.clone().chain_update(section.fingerprint()).finalize();
-            of_all.update(hash);
+            hash_of_all.update(hash);
             hashes.insert(section.path, format!("{hash:X}"));
         }
-        self.foreign_parts().for_each(|part| of_all.update(part));
-        self.foreign_documents().for_each(|(path, query)| of_all.update(path + query));
-        hashes.insert(ALL_SECTIONS.to_owned(), format!("{:X}", of_all.finalize()));
+        for part in self.foreign_parts() {
+            hash_of_all.update(part);
+        }
+        for (path, query) in self.foreign_documents() {
+            hash_of_all.update(path + query);
+        }
+        hashes.insert(ALL_SECTIONS.to_owned(), format!("{:X}", hash_of_all.finalize()));
         self.compressed.retain(|(path, _), _| hashes.get(path) == self.hashes.get(path));
-        (self.catalogue, self.hashes) = (Arc::downgrade(catalogue), hashes);
+        self.catalogue = Arc::downgrade(catalogue);
+        self.hashes = hashes;
     }
 
     pub fn hashes(&self) -> &BTreeMap<String, String> {
@@ -69,7 +74,7 @@ impl Documents {
         sections
     }
 
-    /// `catalogue` must be that of the last update.
+    /// `catalogue` must be the one that was passed to the last update.
     pub fn compressed(&mut self, catalogue: &Catalogue, path: &str, format: Format) -> io::Result<Bytes> {
         let key = (path.to_owned(), format);
         if let Some(known) = self.compressed.get(&key) {
@@ -78,7 +83,9 @@ impl Documents {
         let mut sections = self.own_sections(catalogue);
         sections.retain(|section| path == ALL_SECTIONS || section.path == path);
         let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
-        let foreign = self.foreign_parts().filter(|_| path == ALL_SECTIONS).filter_map(|part| serde_json::from_slice(part).ok());
+        // The parts of aggregated servers belong only to the document with all sections.
+        let parts: Vec<_> = if path == ALL_SECTIONS { self.foreign_parts().collect() } else { Vec::new() };
+        let foreign = parts.into_iter().filter_map(|part| serde_json::from_slice(part).ok());
         encoder.write_all(&openapi::document(&sections, foreign, format))?;
         Ok(self.compressed.entry(key).or_insert(encoder.finish()?.into_boxed_slice().into()).clone())
     }

@@ -19,7 +19,7 @@ use crate::{
 
 const JSON: &str = "application/json";
 /// Old clients ask for `…spec.v2@v1.0+protobuf`. That is no valid media type (RFC 9110 allows no `@` in a token), and kubectl
-/// 1.20 fails to parse it. Kubernetes answers with this type in both cases.
+/// 1.20 fails to parse it. Kubernetes responds with this type in both cases.
 const V2_PROTOBUF: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
 /// A year. A document that is requested by its hash never changes.
 const IMMUTABLE: &str = "public, max-age=31536000, immutable";
@@ -38,7 +38,7 @@ pub fn respond(discovery: &Discovery, route: &Route, parts: &Parts, query: &Quer
         _ => (ALL_SECTIONS, Format::V2Json, JSON),
     };
     let hash = documents.hashes().get(path).ok_or_else(Status::unknown_path)?.clone();
-    let requested_hash = query.non_empty("hash").filter(|_| format == Format::V3Json);
+    let requested_hash = if format == Format::V3Json { query.non_empty("hash") } else { None };
     if requested_hash.is_some_and(|requested| requested != hash) {
         let moved = Response::builder().status(StatusCode::MOVED_PERMANENTLY).header(header::LOCATION, url(path, &hash));
         // The old hash may become current again, so clients must not remember this response.

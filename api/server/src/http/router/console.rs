@@ -14,7 +14,7 @@ pub enum ConsoleRoute<'a> {
 }
 
 impl<'a> ConsoleRoute<'a> {
-    pub fn of(path: &'a str) -> Option<Self> {
+    pub fn from_path(path: &'a str) -> Option<Self> {
         let rest = path.strip_prefix("/console").filter(|rest| rest.is_empty() || rest.starts_with('/'))?;
         Some(match rest.strip_prefix("/api/") {
             None | Some("config") => Self::Page(rest),

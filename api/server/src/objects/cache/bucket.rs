@@ -14,7 +14,7 @@ pub enum Bucket {
 }
 
 impl Bucket {
-    pub fn of(filter: &Filter, is_namespaced: bool) -> Self {
+    pub fn for_filter(filter: &Filter, is_namespaced: bool) -> Self {
         if let Some(node) = filter.exact_field(NODE_FIELD).filter(|node| !node.is_empty()) {
             return Self::Node(node.to_owned());
         }

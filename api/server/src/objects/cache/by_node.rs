@@ -14,7 +14,7 @@ pub struct PathsByNode {
 }
 
 impl PathsByNode {
-    pub fn of(objects: &ObjectMap) -> Self {
+    pub fn from_objects(objects: &ObjectMap) -> Self {
         let mut by_node = Self::default();
         for (path, object) in objects {
             by_node.update(path, None, Some(object));

@@ -1,4 +1,4 @@
-//! The kinds that are served at one revision, and their caches. A catalogue never changes. The feeder replaces it when it meets a
+//! The kinds that are served at one revision, and their caches. A catalogue never changes. The feeder replaces it when it sees a
 //! CustomResourceDefinition, before it applies the next revision.
 //!
 //! Invariant: every master serves a custom kind from the same revision on.

@@ -231,7 +231,7 @@ impl CachedObject {
     /// The slot for this object in the version of `resource`, whose kind has a conversion webhook.
     pub fn conversion(&self, resource: &Arc<Resource>) -> Arc<Conversion> {
         let mut forms = self.forms.lock();
-        if let Some(OtherForm::Converted(known)) = forms.of(resource).next() {
+        if let Some(OtherForm::Converted(known)) = forms.for_resource(resource).next() {
             return known.clone();
         }
         let conversion = Arc::<Conversion>::default();
@@ -247,12 +247,12 @@ impl CachedObject {
 }
 
 impl OtherForms {
-    fn of(&self, resource: &Arc<Resource>) -> impl Iterator<Item = &OtherForm> {
+    fn for_resource(&self, resource: &Arc<Resource>) -> impl Iterator<Item = &OtherForm> {
         self.0.iter().filter(|(owner, _)| owner.as_ptr() == Arc::as_ptr(resource)).map(|(_, form)| form)
     }
 
     fn encoded(&self, resource: &Arc<Resource>, format: Format) -> Option<Bytes> {
-        self.of(resource).find_map(|form| match form {
+        self.for_resource(resource).find_map(|form| match form {
             OtherForm::Encoded(known, bytes) if *known == format => Some(bytes.clone()),
             _ => None,
         })

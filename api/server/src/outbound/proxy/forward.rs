@@ -76,7 +76,7 @@ impl Backend<'_> {
 /// Sends the request to `backend`. The path behind the subresource is the path there.
 ///
 /// # Errors
-/// 503 when the server cannot be reached, 500 when it does not answer an upgrade as it should.
+/// 503 when the server cannot be reached, 500 when it does not respond to an upgrade as it should.
 pub async fn forward(
     outbound: &Outbound,
     mut request: StreamRequest,
@@ -154,7 +154,7 @@ fn forwarded_headers(request: &StreamRequest, links: &Links, path: &str) -> Head
     headers
 }
 
-/// Those of the client without its credentials, and with its address.
+/// The client's headers without its credentials, and with its address.
 pub fn headers_for_next_server(parts: &Parts) -> HeaderMap {
     let mut headers = parts.headers.clone();
     remove_connection_headers(&mut headers);
@@ -191,12 +191,12 @@ fn with_working_links(response: Response<Incoming>, links: Links) -> Response<Re
     let content_type = text(header::CONTENT_TYPE).unwrap_or_default();
     let is_page = content_type.split(';').next().is_some_and(|essence| essence.trim() == "text/html") && !body.is_end_stream();
     let encoding = Encoding::parse(&text(header::CONTENT_ENCODING).unwrap_or_default());
-    match encoding.filter(|_| is_page) {
-        Some(encoding) => {
+    match encoding {
+        Some(encoding) if is_page => {
             parts.headers.remove(header::CONTENT_LENGTH);
             Response::from_parts(parts, with_links(body::received(body), encoding, links))
         }
-        None => Response::from_parts(parts, body::received(body)),
+        _ => Response::from_parts(parts, body::received(body)),
     }
 }
 

@@ -118,9 +118,10 @@ impl LinkRewriter {
         let mut copied = 0;
         for attribute in (Attributes { tag, at: name_end }) {
             let name = String::from_utf8_lossy(&tag[attribute.name]).to_ascii_lowercase();
-            let value = std::str::from_utf8(&tag[attribute.value.clone()]).ok();
-            let rewritten = value.filter(|_| attributes.contains(&name.as_str())).and_then(|value| self.links.rewrite(value));
-            if let Some(link) = rewritten {
+            if attributes.contains(&name.as_str())
+                && let Ok(value) = std::str::from_utf8(&tag[attribute.value.clone()])
+                && let Some(link) = self.links.rewrite(value)
+            {
                 output.extend_from_slice(&tag[copied..attribute.value.start]);
                 output.extend_from_slice(link.as_bytes());
                 copied = attribute.value.end;

@@ -20,7 +20,7 @@ impl Links {
             _ => return self.path(link),
         };
         let (host, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
-        // The client can reach its own host, but not that of the server.
+        // The client can reach its own host, but not the server's host.
         if host == self.client_host {
             self.path(path).map(|path| format!("{scheme}//{host}{path}"))
         } else if host == self.server_host && path.starts_with('/') {

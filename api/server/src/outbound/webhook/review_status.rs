@@ -19,7 +19,8 @@ pub struct TokenStatus {
 
 impl From<TokenReviewStatus> for TokenStatus {
     fn from(status: TokenReviewStatus) -> Self {
-        let user = status.user.filter(|_| status.authenticated == Some(true)).map(|user| UserInfo {
+        let user = if status.authenticated == Some(true) { status.user } else { None };
+        let user = user.map(|user| UserInfo {
             name: user.username.unwrap_or_default(),
             uid: user.uid.unwrap_or_default(),
             groups: user.groups.unwrap_or_default(),

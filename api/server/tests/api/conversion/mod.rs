@@ -195,7 +195,7 @@ async fn managers_own_their_fields_across_versions() {
 }
 
 #[tokio::test]
-async fn false_answers_are_refused_and_nothing_is_stored() {
+async fn false_responses_are_refused_and_nothing_is_stored() {
     let cluster @ Cluster { server, webhook, .. } = &Cluster::start().await;
     cluster.create_v1("a", "h:1").await;
     for (path, value, expected) in [

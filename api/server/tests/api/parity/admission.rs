@@ -1,5 +1,5 @@
 //! The same requests pass through each of many sets of webhooks and policies. The responses, their warnings and the reviews that
-//! the webhooks get must be those of kube-apiserver. Only digests are kept; record again to see a difference in full.
+//! the webhooks get must match kube-apiserver's. Only digests are kept; record again to see a difference in full.
 
 use std::{fs, time::Duration};
 

@@ -9,7 +9,7 @@ use trireme_schema::json::Json;
 pub struct Peer(pub kube::Client);
 
 impl Peer {
-    /// The real server, if answers are to be recorded.
+    /// The real server, if responses are to be recorded.
     pub async fn reference() -> Option<Self> {
         let kubeconfig = Kubeconfig::read_from(std::env::var_os("TRIREME_RECORD")?).expect("a kubeconfig");
         let mut config =
@@ -36,7 +36,7 @@ impl Peer {
         Self(kube::Client::new(tower::service_fn(send), "default"))
     }
 
-    /// The code and the body of the response. `types` are those of the request's body and of the response.
+    /// The code and the body of the response. `types` are the media types of the request's body and of the response.
     pub async fn send(&self, method: &str, path: &str, types: (&str, &str), body: &Value) -> (u16, Value) {
         let body = match body {
             Value::Null => String::new(),

@@ -355,7 +355,7 @@ impl WatchStream {
     }
 }
 
-/// The certificate authority of a test cluster.
+/// The CA of a test cluster.
 pub struct CertificateAuthority {
     pub certificate: String,
     pub issuer: Issuer<'static, KeyPair>,

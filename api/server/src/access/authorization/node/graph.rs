@@ -22,7 +22,7 @@ use crate::{
     },
 };
 
-/// The Secrets that a node needs to mount a PersistentVolume. Those of a CSI driver's controller are not among them.
+/// The Secrets that a node needs to mount a PersistentVolume. The Secrets of a CSI driver's controller are excluded.
 const MOUNT_SECRETS: &[&str] = &[
     "cephfs.secretRef",
     "cinder.secretRef",
@@ -89,7 +89,7 @@ fn claim_of(volume: &Value) -> (&str, &str) {
     (volume.at("spec.claimRef.namespace").text(), volume.at("spec.claimRef.name").text())
 }
 
-/// Namespaces and names. A Secret without a namespace is in that of the claim.
+/// Namespaces and names. A Secret without a namespace is in the namespace of the claim.
 fn mount_secrets(volume: &Value) -> impl Iterator<Item = (&str, &str)> {
     let spec = &volume["spec"];
     let secrets = MOUNT_SECRETS.iter().map(|path| spec.at(path)).map(|secret| (&secret["namespace"], &secret["name"]));

@@ -47,13 +47,13 @@ pub struct Grant {
 impl Binding {
     pub fn read(namespace: &str, name: &str, binding: &Value) -> Option<Self> {
         let subjects = binding["subjects"].items().iter().filter_map(|subject| Subject::read(namespace, subject)).collect();
-        Some(Self { namespace: namespace.into(), name: name.into(), role: RoleRef::of(binding)?, subjects })
+        Some(Self { namespace: namespace.into(), name: name.into(), role: RoleRef::from_binding(binding)?, subjects })
     }
 }
 
 impl RoleRef {
     /// `None` for a kind that is no role.
-    pub fn of(binding: &Value) -> Option<Self> {
+    pub fn from_binding(binding: &Value) -> Option<Self> {
         let name = binding.at("roleRef.name").text().into();
         match binding.at("roleRef.kind").text() {
             "Role" => Some(Self::Role(name)),

@@ -31,7 +31,7 @@ pub enum PermissionTarget<'a> {
 pub fn missing<'a, 'h>(held: impl IntoIterator<Item = &'h Rule>, wanted: &'a [Rule]) -> Option<Vec<Permission<'a>>> {
     let held: Vec<&Rule> = held.into_iter().collect();
     let mut search = Search { work_left: WORK_LIMIT, missing: Vec::new() };
-    let is_complete = wanted.iter().try_for_each(|rule| search.compare(&held, rule)).is_some();
+    let is_complete = wanted.iter().all(|rule| search.compare(&held, rule).is_some());
     (is_complete || !search.missing.is_empty()).then_some(search.missing)
 }
 

@@ -69,7 +69,7 @@ struct CacheContents {
 
 impl CacheContents {
     fn replace(&mut self, objects: ObjectMap, revision: Revision) {
-        self.by_node = PathsByNode::of(&objects);
+        self.by_node = PathsByNode::from_objects(&objects);
         self.objects = objects;
         self.changed_while_stale = None;
         self.start_history_at(revision);
@@ -198,7 +198,7 @@ impl ResourceCache {
     }
 
     fn bucket(&self, filter: &Filter) -> Bucket {
-        Bucket::of(filter, self.resource().scope == Scope::Namespaced)
+        Bucket::for_filter(filter, self.resource().scope == Scope::Namespaced)
     }
 
     /// The snapshot of a revision, if it was pinned for the pages of a list.

@@ -86,7 +86,7 @@ fn pod_cache(ring_capacity: usize) -> Arc<ResourceCache> {
     Arc::new(ResourceCache::new(pods, ring_capacity).expect("a cache"))
 }
 
-/// Each change is the number of a pod, and that of its node unless the pod is deleted.
+/// Each change is the number of a pod, and the number of its node unless the pod is deleted.
 fn change_pods(cache: &ResourceCache, revision: u64, changes: impl IntoIterator<Item = (u8, Option<u8>)>) {
     let changes = changes.into_iter().map(|(pod, node)| {
         let path = format!("n/{pod}");
@@ -166,9 +166,9 @@ proptest! {
             }
             change_pods(&cache, revision, changes.clone());
             for (pod, node) in changes {
-                let places = [std::mem::replace(&mut nodes[usize::from(pod)], node), node];
+                let old_and_new_node = [std::mem::replace(&mut nodes[usize::from(pod)], node), node];
                 let is_selected = |node: &u8| (name.is_none() || pod == 1) && (query.is_none() || *node == 1);
-                if revision > start && places.iter().flatten().any(is_selected) {
+                if revision > start && old_and_new_node.iter().flatten().any(is_selected) {
                     expected.push(format!("n/{pod} {revision}"));
                 }
             }
@@ -219,7 +219,7 @@ fn the_ring_drops_the_oldest_events() {
     for revision in 1..=4 {
         put(&cache, "n/a", revision);
     }
-    assert!(cache.subscribe(filter(&cache, None), Revision(1)).is_err());
+    assert!(matches!(cache.subscribe(filter(&cache, None), Revision(1)), Err(SubscribeError::TooOld { .. })));
     let mut watch = cache.subscribe(filter(&cache, None), Revision(2)).map_err(|_| ()).expect("a watch");
     let revisions: Vec<u64> = std::iter::from_fn(|| match watch.try_next() {
         TryNext::Delivery(Delivery::Event(event)) => Some(event.change.revision.0),
