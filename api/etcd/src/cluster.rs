@@ -19,8 +19,7 @@ fn peer_address(urls: &[String]) -> Result<String, EtcdError> {
     let [url] = urls else { return Err(EtcdError::BadMemberUrls) };
     let address = url.strip_prefix("https://").ok_or(EtcdError::BadMemberUrls)?;
     let (host, port) = address.rsplit_once(':').ok_or(EtcdError::BadMemberUrls)?;
-    let is_host = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:[]".contains(&byte);
-    let host_is_valid = !host.is_empty() && host.bytes().all(is_host);
+    let host_is_valid = !host.is_empty() && host.bytes().all(is_host_byte);
     if host_is_valid && port.parse::<u16>().is_ok_and(|port| port > 0) {
         Ok(address.to_owned())
     } else {
@@ -93,6 +92,10 @@ impl Cluster for EtcdServer {
         self.inner.group.promote(request.into_inner().id).await.map_err(refuse_change)?;
         Ok(Response::new(MemberPromoteResponse { header: self.header(), members: self.members().await }))
     }
+}
+
+fn is_host_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"-._:[]".contains(&byte)
 }
 
 #[cfg(test)]

@@ -126,13 +126,12 @@ impl EtcdServer {
     async fn send_snapshot(&self, chunks: &mpsc::Sender<Result<SnapshotResponse, Status>>) -> Result<(), StoreError> {
         self.inner.store.check_serving()?;
         let source = self.inner.group.snapshot().await?;
-        let failed = |error: tokio::task::JoinError| StoreError::Failed(error.to_string());
         let mut snapshot = PortableSnapshot::taken_at(source, Some(self.inner.leases.now_ms()))?;
         let header = self.header_at(snapshot.revision());
         let mut remaining = snapshot.size_bytes();
         loop {
             let read = trireme_system::spawn_blocking(move || (snapshot.read(SNAPSHOT_CHUNK_BYTES), snapshot));
-            let (chunk, rest) = read.map_err(failed).await?;
+            let (chunk, rest) = read.map_err(task_failure).await?;
             snapshot = rest;
             let Some(blob) = chunk? else { return Ok(()) };
             remaining -= blob.len() as u64;
@@ -204,6 +203,10 @@ impl Maintenance for EtcdServer {
             DowngradeAction::Cancel => EtcdError::NoDowngrade,
         }))
     }
+}
+
+fn task_failure(error: tokio::task::JoinError) -> StoreError {
+    StoreError::Failed(error.to_string())
 }
 
 #[cfg(test)]

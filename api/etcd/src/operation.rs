@@ -66,8 +66,7 @@ enum Operand {
 /// value, as in etcd.
 fn comparison(request: &pb::Compare) -> Result<Compare, EtcdError> {
     use compare::{CompareResult, CompareTarget as Target, TargetUnion};
-    let malformed = || EtcdError::Invalid("unknown comparison in txn request".to_owned());
-    let target = Target::try_from(request.target).map_err(|_| malformed())?;
+    let target = Target::try_from(request.target).map_err(|_| unknown_comparison())?;
     let operand = match (target, &request.target_union) {
         (Target::Version, Some(TargetUnion::Version(version))) => Operand::Number(CompareTarget::Version, *version),
         (Target::Version, _) => Operand::Number(CompareTarget::Version, 0),
@@ -80,7 +79,7 @@ fn comparison(request: &pb::Compare) -> Result<Compare, EtcdError> {
         (Target::Lease, Some(TargetUnion::Lease(lease))) => Operand::Other(CompareTarget::Lease(LeaseId(*lease))),
         (Target::Lease, _) => Operand::Other(CompareTarget::Lease(LeaseId(0))),
     };
-    let order = match CompareResult::try_from(request.result).map_err(|_| malformed())? {
+    let order = match CompareResult::try_from(request.result).map_err(|_| unknown_comparison())? {
         CompareResult::Equal => CompareOrder::Equal,
         CompareResult::Greater => CompareOrder::Greater,
         CompareResult::Less => CompareOrder::Less,
@@ -164,4 +163,8 @@ pub fn attached_leases(transaction: &Transaction) -> Vec<LeaseId> {
         Operation::Put { .. } | Operation::Delete { .. } | Operation::Range(_) | Operation::NextRevision => Vec::new(),
     });
     leases.collect()
+}
+
+fn unknown_comparison() -> EtcdError {
+    EtcdError::Invalid("unknown comparison in txn request".to_owned())
 }

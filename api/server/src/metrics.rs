@@ -252,9 +252,8 @@ impl Metrics {
         for cache in caches.catalogue().caches() {
             let resource = cache.resource();
             let labels = ResourceLabels { group: resource.group.to_string(), resource: resource.plural.to_string() };
-            let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
-            self.objects.get_or_create(&labels).set(count(cache.object_count()));
-            self.watchers.get_or_create(&labels).set(count(cache.watcher_count()));
+            self.objects.get_or_create(&labels).set(gauge_value(cache.object_count()));
+            self.watchers.get_or_create(&labels).set(gauge_value(cache.watcher_count()));
             self.terminated.get_or_create(&labels).set(i64::try_from(cache.terminated_count()).unwrap_or(i64::MAX));
         }
         self.applied.set(i64::try_from(caches.applied().0).unwrap_or(i64::MAX));
@@ -264,4 +263,8 @@ impl Metrics {
         }
         text
     }
+}
+
+fn gauge_value(number: usize) -> i64 {
+    i64::try_from(number).unwrap_or(i64::MAX)
 }

@@ -11,17 +11,13 @@ pub struct Query {
 impl Query {
     /// Parses `a=b&c=d`. A name or value that cannot be decoded stays as it is.
     pub fn parse(query: Option<&str>) -> Self {
-        let decode = |text: &str| {
-            let spaced = text.replace('+', " ");
-            percent_decode(&spaced).unwrap_or(spaced)
-        };
         let pairs = query
             .unwrap_or_default()
             .split('&')
             .filter(|pair| !pair.is_empty())
             .map(|pair| {
                 let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-                (decode(name), decode(value))
+                (decode_component(name), decode_component(value))
             })
             .collect();
         Self { pairs }
@@ -106,6 +102,12 @@ pub fn percent_decode(text: &str) -> Option<String> {
         bytes.push(u8::try_from(high * 16 + low).ok()?);
     }
     String::from_utf8(bytes).ok()
+}
+
+/// Decodes a name or a value. One with an invalid escape is kept as it is.
+fn decode_component(text: &str) -> String {
+    let spaced = text.replace('+', " ");
+    percent_decode(&spaced).unwrap_or(spaced)
 }
 
 #[cfg(test)]

@@ -19,18 +19,17 @@ const CHECKS_PER_SAMPLE: u32 = 16;
 pub struct AccessTimer {
     /// Includes waits for webhooks and for the leader, and the time in which other threads have the CPU.
     durations: Histogram,
-    processor_times: Histogram,
+    cpu_times: Histogram,
     checks: AtomicU32,
 }
 
 impl AccessTimer {
     pub fn new(registry: &mut Registry) -> Self {
-        let histogram = || Histogram::new(BUCKETS_MICROSECONDS.map(|micros| f64::from(micros) / 1e6));
-        let timer = Self { durations: histogram(), processor_times: histogram(), checks: AtomicU32::new(0) };
+        let timer = Self { durations: new_histogram(), cpu_times: new_histogram(), checks: AtomicU32::new(0) };
         let help = "Time to authenticate and authorize a request, except with a certificate of system:masters";
         registry.register("trireme_access_check_duration_seconds", help, timer.durations.clone());
         let help = "CPU time to authenticate and authorize a request, for a sample of the same requests";
-        registry.register("trireme_access_check_cpu_seconds", help, timer.processor_times.clone());
+        registry.register("trireme_access_check_cpu_seconds", help, timer.cpu_times.clone());
         timer
     }
 
@@ -47,7 +46,7 @@ impl AccessTimer {
         .await;
         self.durations.observe(started.elapsed().as_secs_f64());
         if is_sampled {
-            self.processor_times.observe(used.as_secs_f64());
+            self.cpu_times.observe(used.as_secs_f64());
         }
         output
     }
@@ -55,4 +54,8 @@ impl AccessTimer {
 
 fn thread_time() -> Duration {
     ClockId::CLOCK_THREAD_CPUTIME_ID.now().map(Duration::from).unwrap_or_default()
+}
+
+fn new_histogram() -> Histogram {
+    Histogram::new(BUCKETS_MICROSECONDS.map(|micros| f64::from(micros) / 1e6))
 }

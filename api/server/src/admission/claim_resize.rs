@@ -22,8 +22,7 @@ impl Plugin for ClaimResize {
     }
 
     async fn validate(&self, write: &WriteRequest<'_>, draft: &Draft<'_>) -> Result<TransactionExtras, Status> {
-        let size = |claim: &Value| Quantity::parse(claim.at("spec.resources.requests.storage").text()).unwrap_or_default();
-        if let Some(old) = draft.old.filter(|old| size(&draft.object) > size(old)) {
+        if let Some(old) = draft.old.filter(|old| requested_size(&draft.object) > requested_size(old)) {
             let class = storage_class(old).and_then(|name| write.objects.cached(BuiltIn::StorageClasses, name));
             if !class.is_some_and(|class| class.value()["allowVolumeExpansion"].flag()) {
                 return Err(write.target.forbidden(REFUSAL));
@@ -31,4 +30,8 @@ impl Plugin for ClaimResize {
         }
         Ok(TransactionExtras::default())
     }
+}
+
+fn requested_size(claim: &Value) -> Quantity {
+    Quantity::parse(claim.at("spec.resources.requests.storage").text()).unwrap_or_default()
 }

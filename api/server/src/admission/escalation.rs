@@ -68,8 +68,8 @@ async fn check_binding(access: &Access, write: &WriteRequest<'_>, binding: &Valu
         return Ok(());
     }
     // Kubernetes' error has the name of the role, but the kind of the binding.
-    let not_found = || Status::not_found(&write.target.resource, role.name());
-    let rules = access.rbac().rules_of(&role, namespace(write)).ok_or_else(not_found)?;
+    let rules =
+        access.rbac().rules_of(&role, namespace(write)).ok_or_else(|| Status::not_found(&write.target.resource, role.name()))?;
     check_rules(access, write, rules).await
 }
 

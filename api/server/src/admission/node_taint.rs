@@ -18,10 +18,13 @@ impl Plugin for NodeTaint {
     }
 
     async fn mutate(&self, _write: &WriteRequest<'_>, Draft { object, old, .. }: &mut Draft<'_>) -> Result<(), Status> {
-        let is_same = |taint: &Value| taint["key"] == NOT_READY && taint["effect"] == "NoSchedule";
-        if old.is_none() && !object.at("spec.taints").items().iter().any(is_same) {
+        if old.is_none() && !object.at("spec.taints").items().iter().any(is_not_ready_taint) {
             object.push("spec.taints", json!({ "key": NOT_READY, "effect": "NoSchedule" }));
         }
         Ok(())
     }
+}
+
+fn is_not_ready_taint(taint: &Value) -> bool {
+    taint["key"] == NOT_READY && taint["effect"] == "NoSchedule"
 }

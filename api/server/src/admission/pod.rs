@@ -75,12 +75,7 @@ fn add_default_tolerations(spec: &mut Map<String, Value>) {
     };
     let mut tolerations = present.clone();
     for taint in NOT_READY_TAINTS {
-        let tolerates = |toleration: &Value| {
-            let field = |name: &str| toleration.get(name).and_then(Value::as_str).unwrap_or_default();
-            matches!(field("key"), "") && field("operator") == "Exists" && matches!(field("effect"), "" | "NoExecute")
-                || field("key") == *taint && matches!(field("effect"), "" | "NoExecute")
-        };
-        if !present.iter().any(tolerates) {
+        if !present.iter().any(|toleration| tolerates_no_execute(toleration, taint)) {
             tolerations.push(json!({
                 "key": taint, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": TOLERATION_SECONDS,
             }));
@@ -151,6 +146,13 @@ fn default_priority(objects: &Objects, classes: &Resource) -> Priority {
         value: 0,
         preemption: "PreemptLowerPriority".to_owned(),
     })
+}
+
+/// Whether a toleration covers the taint with this key and the effect `NoExecute`.
+fn tolerates_no_execute(toleration: &Value, taint: &str) -> bool {
+    let [key, operator, effect] = ["key", "operator", "effect"].map(|field| toleration[field].as_str().unwrap_or_default());
+    let matches_key = key == taint || key.is_empty() && operator == "Exists";
+    matches_key && matches!(effect, "" | "NoExecute")
 }
 
 #[cfg(test)]

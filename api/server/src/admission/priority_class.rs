@@ -38,18 +38,21 @@ impl Plugin for SingleDefault {
 /// Refuses a second default class.
 async fn check_default(objects: &Objects, target: &WriteTarget, class: &Value) -> Result<(), Status> {
     let resource = &target.resource;
-    let is_default = |class: &Value| class.get("globalDefault") == Some(&Value::Bool(true));
-    if !is_default(class) {
+    if !is_global_default(class) {
         return Ok(());
     }
     objects.catch_up().await?;
     let snapshot = objects.cache(resource)?.snapshot(objects.caches().applied());
     let mut others = snapshot.iter(None, None).filter(|object| object.name() != target.name);
-    match others.find(|object| is_default(&object.value())) {
+    match others.find(|object| is_global_default(&object.value())) {
         None => Ok(()),
         Some(other) => {
             let why = format!("PriorityClass {} is already marked as default. Only one default can exist", other.name());
             Err(Status::forbidden(resource, &target.name, &why))
         }
     }
+}
+
+fn is_global_default(class: &Value) -> bool {
+    class.get("globalDefault") == Some(&Value::Bool(true))
 }

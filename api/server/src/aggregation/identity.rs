@@ -25,7 +25,6 @@ pub struct FrontProxy {
 
 /// The data of the ConfigMap `extension-apiserver-authentication`. `cluster_ca` is PEM.
 pub fn published(cluster_ca: &str, front_proxy: Option<&FrontProxy>) -> Value {
-    let list = |item: &str| json!([item]).to_string();
     let (proxy_ca, proxy_name) = match front_proxy {
         Some(proxy) => (proxy.ca.as_str(), proxy.common_name.clone()),
         None => (cluster_ca, Subject::node_client().common_name),
@@ -33,11 +32,11 @@ pub fn published(cluster_ca: &str, front_proxy: Option<&FrontProxy>) -> Value {
     json!({
         "client-ca-file": cluster_ca,
         "requestheader-client-ca-file": proxy_ca,
-        "requestheader-allowed-names": list(&proxy_name),
-        "requestheader-username-headers": list(USER),
-        "requestheader-uid-headers": list(UID),
-        "requestheader-group-headers": list(GROUP),
-        "requestheader-extra-headers-prefix": list(EXTRA_PREFIX),
+        "requestheader-allowed-names": json_list(&proxy_name),
+        "requestheader-username-headers": json_list(USER),
+        "requestheader-uid-headers": json_list(UID),
+        "requestheader-group-headers": json_list(GROUP),
+        "requestheader-extra-headers-prefix": json_list(EXTRA_PREFIX),
     })
 }
 
@@ -75,4 +74,8 @@ fn append(headers: &mut HeaderMap, name: &str, text: &str) -> Result<(), Status>
         return Ok(());
     }
     Err(Status::bad_request(format!("{text:?} cannot be passed on in the header {name}")))
+}
+
+fn json_list(item: &str) -> String {
+    json!([item]).to_string()
 }

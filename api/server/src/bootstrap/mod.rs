@@ -183,12 +183,11 @@ impl ApiServer {
         if by_port.is_empty() {
             return Ok(());
         }
-        let ports = |port: &u16| json!([{ "name": "https", "port": port, "protocol": "TCP" }]);
         let subsets: Vec<Value> = by_port
             .iter()
             .map(|(port, addresses)| {
                 let addresses: Vec<Value> = addresses.iter().map(|address| json!({ "ip": address })).collect();
-                json!({ "addresses": addresses, "ports": ports(port) })
+                json!({ "addresses": addresses, "ports": https_ports(port) })
             })
             .collect();
         let endpoints = json!({
@@ -209,7 +208,7 @@ impl ApiServer {
                 "metadata": { "name": slice_name(number), "namespace": "default", "labels": labels },
                 "addressType": if is_ipv4 { "IPv4" } else { "IPv6" },
                 "endpoints": listed,
-                "ports": ports(port),
+                "ports": https_ports(port),
             });
             self.create_or_update(context, BuiltIn::EndpointSlices, slice, &["endpoints", "ports"]).await?;
         }
@@ -282,4 +281,8 @@ impl ApiServer {
 /// `kubernetes`, `kubernetes-1`, …
 fn slice_name(number: usize) -> String {
     if number == 0 { "kubernetes".to_owned() } else { format!("kubernetes-{number}") }
+}
+
+fn https_ports(port: &u16) -> Value {
+    json!([{ "name": "https", "port": port, "protocol": "TCP" }])
 }

@@ -39,15 +39,14 @@ pub struct SchemaMetrics {
 
 impl FairnessMetrics {
     pub fn new(registry: &mut Registry) -> Self {
-        let histograms = || Histograms::new_with_constructor(|| Histogram::new(BUCKETS_SECONDS));
         let metrics = Self {
             dispatched: Family::default(),
             rejected: Family::default(),
             waiting: Family::default(),
             running: Family::default(),
             seats: Family::default(),
-            waits: histograms(),
-            runs: histograms(),
+            waits: new_histograms(),
+            runs: new_histograms(),
             limits: Default::default(),
         };
         let registry = registry.sub_registry_with_prefix("apiserver_flowcontrol");
@@ -101,4 +100,8 @@ impl SchemaMetrics {
 
 fn with([schema, level]: &Labels<2>, name: &'static str, value: &str) -> Labels<3> {
     [schema.clone(), level.clone(), (name, value.to_owned())]
+}
+
+fn new_histograms() -> Histograms {
+    Histograms::new_with_constructor(|| Histogram::new(BUCKETS_SECONDS))
 }

@@ -22,12 +22,6 @@ pub fn all() -> impl Iterator<Item = (&'static str, &'static str, Value)> {
 }
 
 fn levels() -> [(&'static str, Value); 7] {
-    let level = |shares: u32, lendable_percent: u32, queues: u32, hand_size: u32| {
-        let response = json!({ "type": "Queue", "queuing": { "queues": queues, "handSize": hand_size, "queueLengthLimit": 50 } });
-        let limited =
-            json!({ "nominalConcurrencyShares": shares, "lendablePercent": lendable_percent, "limitResponse": response });
-        json!({ "type": "Limited", "limited": limited })
-    };
     // Thousands of nodes can write at once, and each step of another request waits for a step of all that run.
     let borrowing = |percent: u32, mut level: Value| {
         level.set("limited.borrowingLimitPercent", percent);
@@ -35,31 +29,27 @@ fn levels() -> [(&'static str, Value); 7] {
     };
     [
         // Half of all seats: enough for 5,000 nodes on one master while each write takes a second.
-        ("node-heartbeats", borrowing(0, level(245, 50, 128, 6))),
-        ("node-high", borrowing(60, level(40, 25, 128, 6))),
-        ("system", borrowing(120, level(30, 33, 256, 6))),
-        ("leader-election", level(10, 0, 16, 4)),
-        ("workload-high", level(40, 50, 128, 6)),
-        ("workload-low", level(100, 90, 128, 6)),
-        ("global-default", level(20, 50, 128, 6)),
+        ("node-heartbeats", borrowing(0, limited_level(245, 50, 128, 6))),
+        ("node-high", borrowing(60, limited_level(40, 25, 128, 6))),
+        ("system", borrowing(120, limited_level(30, 33, 256, 6))),
+        ("leader-election", limited_level(10, 0, 16, 4)),
+        ("workload-high", limited_level(40, 50, 128, 6)),
+        ("workload-low", limited_level(100, 90, 128, 6)),
+        ("global-default", limited_level(20, 50, 128, 6)),
     ]
 }
 
 fn schemas() -> [(&'static str, Value); 10] {
-    let user = |name: &str| json!({ "kind": "User", "user": { "name": name } });
-    let group = |name: &str| json!({ "kind": "Group", "group": { "name": name } });
     let system_accounts = json!({ "kind": "ServiceAccount", "serviceAccount": { "name": "*", "namespace": "kube-system" } });
-    let components = json!([user(CONTROLLER_MANAGER), user(SCHEDULER), system_accounts]);
-    let anyone = json!([group(UNAUTHENTICATED), group(AUTHENTICATED)]);
-    let nodes = json!([group(NODES)]);
+    let components = json!([user_subject(CONTROLLER_MANAGER), user_subject(SCHEDULER), system_accounts]);
+    let anyone = json!([group_subject(UNAUTHENTICATED), group_subject(AUTHENTICATED)]);
+    let nodes = json!([group_subject(NODES)]);
 
-    let cluster_wide = |group: &str, resources: &[&str]| json!({ "verbs": ["*"], "apiGroups": [group], "resources": resources, "clusterScope": true, "namespaces": ["*"] });
-    let leases = |verbs: &[&str], namespace: &str| json!({ "verbs": verbs, "apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "namespaces": [namespace] });
-    let everything = json!({ "resourceRules": [cluster_wide("*", &["*"])], "nonResourceRules": [{ "verbs": ["*"], "nonResourceURLs": ["*"] }] });
+    let everything = json!({ "resourceRules": [cluster_wide_rule("*", &["*"])], "nonResourceRules": [{ "verbs": ["*"], "nonResourceURLs": ["*"] }] });
     let probes = json!({ "nonResourceRules": [{ "verbs": ["get"], "nonResourceURLs": ["/healthz", "/readyz", "/livez"] }] });
-    let elections = json!({ "resourceRules": [leases(&["get", "create", "update"], "*")] });
-    let heartbeats = json!({ "resourceRules": [leases(&["*"], "kube-node-lease")] });
-    let node_health = json!({ "resourceRules": [cluster_wide("", &["nodes", "nodes/status"]), leases(&["*"], "*")] });
+    let elections = json!({ "resourceRules": [lease_rule(&["get", "create", "update"], "*")] });
+    let heartbeats = json!({ "resourceRules": [lease_rule(&["*"], "kube-node-lease")] });
+    let node_health = json!({ "resourceRules": [cluster_wide_rule("", &["nodes", "nodes/status"]), lease_rule(&["*"], "*")] });
 
     [
         ("probes", 2, "exempt", "", anyone.clone(), &probes),
@@ -67,10 +57,10 @@ fn schemas() -> [(&'static str, Value); 10] {
         ("system-node-heartbeats", 300, "node-heartbeats", "ByUser", nodes.clone(), &heartbeats),
         ("system-node-high", 400, "node-high", "ByUser", nodes.clone(), &node_health),
         ("system-nodes", 500, "system", "ByUser", nodes, &everything),
-        ("kube-controller-manager", 800, "workload-high", "ByNamespace", json!([user(CONTROLLER_MANAGER)]), &everything),
-        ("kube-scheduler", 800, "workload-high", "ByNamespace", json!([user(SCHEDULER)]), &everything),
+        ("kube-controller-manager", 800, "workload-high", "ByNamespace", json!([user_subject(CONTROLLER_MANAGER)]), &everything),
+        ("kube-scheduler", 800, "workload-high", "ByNamespace", json!([user_subject(SCHEDULER)]), &everything),
         ("kube-system-service-accounts", 900, "workload-high", "ByNamespace", json!([system_accounts]), &everything),
-        ("service-accounts", 9000, "workload-low", "ByUser", json!([group("system:serviceaccounts")]), &everything),
+        ("service-accounts", 9000, "workload-low", "ByUser", json!([group_subject("system:serviceaccounts")]), &everything),
         ("global-default", 9900, "global-default", "ByUser", anyone, &everything),
     ]
     .map(|(name, precedence, level, distinguisher, subjects, requests)| {
@@ -83,4 +73,26 @@ fn schemas() -> [(&'static str, Value); 10] {
         }
         (name, spec)
     })
+}
+
+fn limited_level(shares: u32, lendable_percent: u32, queues: u32, hand_size: u32) -> Value {
+    let response = json!({ "type": "Queue", "queuing": { "queues": queues, "handSize": hand_size, "queueLengthLimit": 50 } });
+    let limited = json!({ "nominalConcurrencyShares": shares, "lendablePercent": lendable_percent, "limitResponse": response });
+    json!({ "type": "Limited", "limited": limited })
+}
+
+fn user_subject(name: &str) -> Value {
+    json!({ "kind": "User", "user": { "name": name } })
+}
+
+fn group_subject(name: &str) -> Value {
+    json!({ "kind": "Group", "group": { "name": name } })
+}
+
+fn cluster_wide_rule(group: &str, resources: &[&str]) -> Value {
+    json!({ "verbs": ["*"], "apiGroups": [group], "resources": resources, "clusterScope": true, "namespaces": ["*"] })
+}
+
+fn lease_rule(verbs: &[&str], namespace: &str) -> Value {
+    json!({ "verbs": verbs, "apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "namespaces": [namespace] })
 }

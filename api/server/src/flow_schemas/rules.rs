@@ -83,21 +83,24 @@ impl Requests {
     }
 
     fn matches(&self, request: &Attributes<'_>) -> bool {
-        let has = |list: &[String], name: &str| list.iter().any(|listed| listed == "*" || listed == name);
-        if !has(&self.verbs, request.verb) {
+        if !is_listed(&self.verbs, request.verb) {
             return false;
         }
         if let Some(path) = request.url {
             let is_below = |listed: &String| {
                 path.strip_prefix(listed.trim_end_matches('*').trim_end_matches('/')).is_some_and(|rest| rest.starts_with('/'))
             };
-            return has(&self.paths, path) || self.paths.iter().any(is_below);
+            return is_listed(&self.paths, path) || self.paths.iter().any(is_below);
         }
         let is_resource = |listed: &String| {
             listed == "*" || listed.split_once('/').unwrap_or((listed, "")) == (request.resource, request.subresource)
         };
         let is_in_scope =
-            if request.namespace.is_empty() { self.cluster_scope } else { has(&self.namespaces, request.namespace) };
-        is_in_scope && has(&self.api_groups, request.group) && self.resources.iter().any(is_resource)
+            if request.namespace.is_empty() { self.cluster_scope } else { is_listed(&self.namespaces, request.namespace) };
+        is_in_scope && is_listed(&self.api_groups, request.group) && self.resources.iter().any(is_resource)
     }
+}
+
+fn is_listed(list: &[String], name: &str) -> bool {
+    list.iter().any(|listed| listed == "*" || listed == name)
 }

@@ -105,7 +105,6 @@ impl FlowSchemas {
             let stored = stored.iter().map(|((plural, name), object)| (plural.as_str(), name.as_str(), object));
             defaults.chain(stored).filter(|(plural, ..)| *plural == wanted).map(|(_, name, object)| (name, object)).collect()
         };
-        let uid = |object: &Value| HeaderValue::from_str(object.at("metadata.uid").as_str()?).ok();
         let level_objects = objects(LEVELS);
         let all_shares = level_objects.values().map(|object| level::shares(&object["spec"])).sum();
         let levels: HashMap<&str, Arc<Level>> =
@@ -117,7 +116,7 @@ impl FlowSchemas {
             let Some(level) = levels.get(spec.at("priorityLevelConfiguration.name").text()) else { continue };
             let class = Class {
                 level: level.clone(),
-                uids: [uid(object), uid(level_objects[&*level.name])],
+                uids: [uid_header(object), uid_header(level_objects[&*level.name])],
                 metrics: self.metrics.of_schema(name, &level.name),
                 queues: self.queues.clone(),
             };
@@ -158,6 +157,10 @@ impl ChangeObserver for FlowSchemas {
         self.stored.lock().clear();
         self.apply(objects, at);
     }
+}
+
+fn uid_header(object: &Value) -> Option<HeaderValue> {
+    HeaderValue::from_str(object.at("metadata.uid").as_str()?).ok()
 }
 
 #[cfg(test)]

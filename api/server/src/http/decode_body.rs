@@ -178,11 +178,8 @@ fn check_kind(value: &mut Value, resource: &Resource) -> Result<(), Status> {
         )));
     };
     let expected = resource.api_version.as_str();
-    let given = |object: &serde_json::Map<String, Value>, field: &str| {
-        object.get(field).and_then(Value::as_str).unwrap_or_default().to_owned()
-    };
-    let version = given(object, "apiVersion");
-    let kind = given(object, "kind");
+    let version = text_field(object, "apiVersion");
+    let kind = text_field(object, "kind");
     if !version.is_empty() && version != expected {
         return Err(Status::bad_request(format!(
             "the API version in the data ({version}) does not match the expected API version ({expected})"
@@ -205,4 +202,8 @@ fn check_kind(value: &mut Value, resource: &Resource) -> Result<(), Status> {
     object.insert("apiVersion".to_owned(), json!(expected));
     object.insert("kind".to_owned(), json!(resource.kind));
     Ok(())
+}
+
+fn text_field(object: &serde_json::Map<String, Value>, field: &str) -> String {
+    object.get(field).and_then(Value::as_str).unwrap_or_default().to_owned()
 }

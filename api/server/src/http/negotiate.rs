@@ -114,9 +114,7 @@ pub fn negotiate(accept: Option<&str>, resource: &Resource) -> Result<Accepted, 
         _ => true,
     };
     let mut offered: Vec<_> = accept.split(',').map(MediaType::parse).collect();
-    let quality = |media: &MediaType<'_>| media.parameter("q").map_or(1.0, |quality| quality.parse::<f32>().unwrap_or(0.0));
-    let wildcards = |media: &MediaType<'_>| media.essence.matches('*').count();
-    offered.sort_by(|one, other| quality(other).total_cmp(&quality(one)).then(wildcards(one).cmp(&wildcards(other))));
+    offered.sort_by(|one, other| quality(other).total_cmp(&quality(one)).then(wildcard_count(one).cmp(&wildcard_count(other))));
     offered.iter().filter_map(supported).find(is_possible).ok_or_else(|| {
         let accepted = "only the following media types are accepted: application/json, application/yaml";
         Status::not_acceptable(if resource.is_custom() {
@@ -148,6 +146,14 @@ fn supported(media: &MediaType<'_>) -> Option<Accepted> {
         _ => return None,
     };
     Some(Accepted { form, encoding })
+}
+
+fn quality(media: &MediaType<'_>) -> f32 {
+    media.parameter("q").map_or(1.0, |quality| quality.parse::<f32>().unwrap_or(0.0))
+}
+
+fn wildcard_count(media: &MediaType<'_>) -> usize {
+    media.essence.matches('*').count()
 }
 
 #[cfg(test)]

@@ -56,12 +56,15 @@ impl StreamRequest {
 }
 
 fn is_upgrade(parts: &Parts) -> bool {
-    let asks = |value: &HeaderValue| value.to_str().is_ok_and(|value| value.to_ascii_lowercase().contains("upgrade"));
-    parts.headers.get_all(header::CONNECTION).iter().any(asks)
+    parts.headers.get_all(header::CONNECTION).iter().any(names_upgrade)
 }
 
 /// The connection, if the client wants to use it for another protocol. HTTP/2 does not allow that.
 pub fn take_upgrade(parts: &mut Parts, permit: &Arc<StreamPermit>) -> Option<ClientUpgrade> {
     let connection = if is_upgrade(parts) { parts.extensions.remove() } else { None };
     connection.map(|connection| ClientUpgrade { connection, permit: permit.clone() })
+}
+
+fn names_upgrade(value: &HeaderValue) -> bool {
+    value.to_str().is_ok_and(|value| value.to_ascii_lowercase().contains("upgrade"))
 }

@@ -20,8 +20,8 @@ pub struct Throttle {
 impl Throttle {
     /// Waits until the caller may take its next step on the async runtime. Only a few do so before all other tasks run again.
     pub async fn wait(&self) {
-        let new = || Arc::new(Semaphore::new(super::threads()));
-        let permits = self.by_runtime.lock().entry(Handle::current().id()).or_insert_with(new).clone();
+        let new_permits = || Arc::new(Semaphore::new(super::threads()));
+        let permits = self.by_runtime.lock().entry(Handle::current().id()).or_insert_with(new_permits).clone();
         // In a task of its own, because a response is only polled while its client reads.
         let waiting = tokio::spawn(async move {
             let _permit = permits.acquire().await;

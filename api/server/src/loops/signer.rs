@@ -88,8 +88,10 @@ fn retry_time(request: &Value, now: Timestamp) -> Timestamp {
 
 /// Validation allows these conditions only with the status `True`, so their presence is enough.
 fn waits_for_signer(request: &Value) -> bool {
-    let is = |name: &str| request.at("status.conditions").items().iter().any(|condition| condition["type"] == name);
-    is("Approved") && !is("Denied") && !is("Failed") && request.at("status.certificate").is_zero()
+    has_condition(request, "Approved")
+        && !has_condition(request, "Denied")
+        && !has_condition(request, "Failed")
+        && request.at("status.certificate").is_zero()
 }
 
 async fn sign(server: &ApiServer, config: &SignerConfig, write: &Write<'_>, request: &Value) -> Result<(), Status> {
@@ -133,4 +135,8 @@ fn verify(signer: Signer, request: &Value, usages: &[&str], masters: &Subject) -
 fn add_service_addresses(server: &ApiServer, masters: &mut Subject) {
     masters.addresses.extend(server.objects.masters().into_iter().map(|master| master.ip()));
     masters.addresses.push(server.settings.service_cidrs.kubernetes_service());
+}
+
+fn has_condition(request: &Value, name: &str) -> bool {
+    request.at("status.conditions").items().iter().any(|condition| condition["type"] == name)
 }

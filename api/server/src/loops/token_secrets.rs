@@ -38,8 +38,8 @@ pub async fn run(server: &ApiServer, context: &RequestContext) {
     let cache = |plural| server.objects.caches().get(server.objects.builtin().get("", "v1", plural)?);
     let (Some(secrets), Some(accounts)) = (cache("secrets"), cache("serviceaccounts")) else { return };
     let filter = Filter::parse(secrets.resource(), None, None, &Query::parse(Some(SELECTOR))).expect("the type is selectable");
-    let mut of_secrets = Changes::selected(secrets.clone(), filter.clone());
-    let mut of_accounts = Changes::all(accounts.clone());
+    let mut secret_changes = Changes::selected(secrets.clone(), filter.clone());
+    let mut account_changes = Changes::all(accounts.clone());
     // Kubernetes has no service account for this controller.
     let context = &RequestContext {
         origin: Origin::InternalLoop,
@@ -49,8 +49,8 @@ pub async fn run(server: &ApiServer, context: &RequestContext) {
     let mut controller = Controller { server, context, secrets, accounts, filter, handled: HashMap::new() };
     loop {
         tokio::select! {
-            () = of_secrets.wait() => {}
-            () = of_accounts.wait(), if !controller.handled.is_empty() => {}
+            () = secret_changes.wait() => {}
+            () = account_changes.wait(), if !controller.handled.is_empty() => {}
         }
         while let Err(status) = controller.pass().await {
             tracing::warn!(%status, "failed to update the Secret of a token; retrying");

@@ -76,7 +76,8 @@ impl Log {
     /// `frames` are the encoded rows of `missing`. Returns the size of those that are new to the readers.
     pub fn add(&mut self, missing: &Missing, frames: Vec<(u64, Bytes)>) -> usize {
         let size_after = |revision| frames.iter().filter(|(last, _)| *last > revision).map(|(_, frame)| frame.len()).sum();
-        let (all_bytes, new_bytes): (usize, usize) = (size_after(0), size_after(missing.old_head));
+        let all_bytes: usize = size_after(0);
+        let new_bytes: usize = size_after(missing.old_head);
         if missing.replaces_log {
             *self = Self { compacted_bytes: all_bytes, ..Self::default() };
         }

@@ -29,8 +29,8 @@ impl Objects {
     pub fn slices_of(&self, namespace: &str, service: &str) -> Result<Vec<Arc<CachedObject>>, Status> {
         let resource = self.resource(BuiltIn::EndpointSlices).ok_or_else(Status::unknown_path)?;
         let snapshot = self.cache(resource)?.snapshot(self.caches().applied());
-        let belongs = |slice: &&Arc<CachedObject>| slice.label(SERVICE_LABEL) == Some(service);
-        Ok(snapshot.iter(Some(namespace), None).filter(belongs).cloned().collect())
+        let slices = snapshot.iter(Some(namespace), None).filter(|slice| slice.label(SERVICE_LABEL) == Some(service));
+        Ok(slices.cloned().collect())
     }
 }
 

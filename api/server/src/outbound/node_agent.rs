@@ -54,8 +54,8 @@ impl Outbound {
     pub fn node_agent(&self, name: &str) -> Result<NodeAgent<'_>, Status> {
         let nodes = self.objects.resource(BuiltIn::Nodes).ok_or_else(Status::unknown_path)?;
         let node = self.objects.cache(nodes)?.object(name).ok_or_else(|| Status::not_found(nodes, name))?.value();
-        let unknown = || Status::internal(format!("Internal error occurred: the address of node \"{name}\" is not known"));
-        let address = agent_address(&node).ok_or_else(unknown)?;
+        let address = agent_address(&node)
+            .ok_or_else(|| Status::internal(format!("Internal error occurred: the address of node \"{name}\" is not known")))?;
         let client = self
             .node_client
             .as_ref()

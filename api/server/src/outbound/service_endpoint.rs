@@ -62,16 +62,15 @@ impl Outbound {
         };
         let service = self.objects.cached(BuiltIn::Services, &format!("{namespace}/{name}")).map(|service| service.value());
         let service = service.unwrap_or_default();
-        let external = |host: &str| format!("https://{host}").parse().ok().map(Server::External);
         if service.at("spec.type") == "ExternalName" {
-            return external(&format!("{}:{port}", service.at("spec.externalName").text())).ok_or(without_pod);
+            return external_server(&format!("{}:{port}", service.at("spec.externalName").text())).ok_or(without_pod);
         }
         let endpoints = self.ready_endpoints(namespace, name, &port)?;
         let usable = endpoints.iter().find(|it| it.pod_name.is_none() && is_allowed(it.address.ip(), NodeReach::Network));
         let Some(&ReadyEndpoint { address, .. }) = usable else { return Err(without_pod) };
         match self.node_of_pod_address(address.ip()) {
             Some(node) => Ok(Server::Pods(vec![Destination::Pod { node, address }])),
-            None => external(&address.to_string()).ok_or(without_pod),
+            None => external_server(&address.to_string()).ok_or(without_pod),
         }
     }
 
@@ -176,4 +175,8 @@ fn port_number(slice: &Value, name: &str) -> Option<u16> {
     let mut ports = slice["ports"].as_array()?.iter();
     let found = ports.find(|port| port["name"].as_str().unwrap_or_default() == name)?;
     found["port"].as_u64().and_then(|port| u16::try_from(port).ok())
+}
+
+fn external_server(host: &str) -> Option<Server> {
+    format!("https://{host}").parse().ok().map(Server::External)
 }

@@ -60,8 +60,7 @@ fn why_exhausted(status: &Value) -> String {
     const REFUSES: &str = "does not allow evicting pods currently";
     let healthy = status["currentHealthy"].int();
     let desired = status["desiredHealthy"].int();
-    let explains = |it: &&Value| it["type"] == CONDITION && it["status"] == "False" && !it["message"].is_zero();
-    match status["conditions"].items().iter().find(explains).map(|it| (it["reason"].text(), it["message"].text())) {
+    match status["conditions"].items().iter().find(explains_refusal).map(|it| (it["reason"].text(), it["message"].text())) {
         Some(("SyncFailed", message)) => format!("{REFUSES} because it failed sync: {message}"),
         _ if healthy <= desired => format!("needs {desired} healthy pods and has {healthy} currently"),
         Some((reason, message)) => format!("{REFUSES} ({reason}): {message}"),
@@ -76,4 +75,8 @@ fn refusal(budget: &Value, why: &str, retry_after_seconds: Option<u32>) -> Statu
         details: Some(Details { causes, retry_after_seconds, ..Details::default() }),
         ..Status::new(429, Reason::TooManyRequests, "Cannot evict pod as it would violate the pod's disruption budget.")
     }
+}
+
+fn explains_refusal(condition: &&Value) -> bool {
+    condition["type"] == CONDITION && condition["status"] == "False" && !condition["message"].is_zero()
 }

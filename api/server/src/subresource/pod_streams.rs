@@ -57,11 +57,10 @@ pub async fn attach(server: &ApiServer, request: StreamRequest) -> Result<Respon
 /// The errors of [`connect`].
 pub async fn port_forward(server: &ApiServer, request: StreamRequest) -> Result<Response<ResponseBody>, Status> {
     let ports: Vec<&str> = request.query.all("ports").flat_map(|list| list.split(',')).collect();
-    let is_port = |text: &&str| text.parse::<i32>().is_ok();
     if let Some(invalid) = ports.iter().find(|text| !is_port(text)) {
         return Err(Status::bad_request(format!("strconv.ParseInt: parsing \"{invalid}\": invalid syntax")));
     }
-    let options: Vec<String> = (!ports.is_empty()).then(|| format!("port={}", ports.join(","))).into_iter().collect();
+    let options = if ports.is_empty() { Vec::new() } else { vec![format!("port={}", ports.join(","))] };
     connect(server, request, Endpoint::Pod("portForward"), &options).await
 }
 
@@ -121,4 +120,8 @@ async fn connect(
 fn forwarded_headers(headers: &HeaderMap) -> HeaderMap {
     let named = |name: &HeaderName| headers.get_all(name).iter().map(|value| (name.clone(), value.clone())).collect::<Vec<_>>();
     FORWARDED_HEADERS.iter().flat_map(named).collect()
+}
+
+fn is_port(text: &str) -> bool {
+    text.parse::<i32>().is_ok()
 }

@@ -159,8 +159,10 @@ fn check(scale: &mut Value, target: &WriteTarget, paths: &ScalePaths) -> Result<
 
 /// A CRD can name a path of any depth, and a write would create it.
 fn paths_of(resource: &Resource) -> Result<&ScalePaths, Status> {
-    let fits = |paths: &&ScalePaths| paths.spec_replicas.split('.').count() < DEPTH_LIMIT;
-    resource.scale.as_ref().filter(fits).ok_or_else(Status::unknown_path)
+    match &resource.scale {
+        Some(paths) if paths.spec_replicas.split('.').count() < DEPTH_LIMIT => Ok(paths),
+        _ => Err(Status::unknown_path()),
+    }
 }
 
 fn scale_of(paths: &ScalePaths, object: &Value) -> Value {

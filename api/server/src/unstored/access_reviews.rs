@@ -111,9 +111,13 @@ fn is_master_calling_a_kubelet(user: &UserInfo, asked: &Attributes<'_>) -> bool 
 }
 
 fn subject(spec: &Value) -> Arc<UserInfo> {
-    let texts = |list: &Value| list.texts().map(str::to_owned).collect();
-    let extra = spec["extra"].entries().map(|(key, values)| (key.clone(), texts(values))).collect();
-    Arc::new(UserInfo { name: spec["user"].text().into(), uid: spec["uid"].text().into(), groups: texts(&spec["groups"]), extra })
+    let extra = spec["extra"].entries().map(|(key, values)| (key.clone(), owned_texts(values))).collect();
+    Arc::new(UserInfo {
+        name: spec["user"].text().into(),
+        uid: spec["uid"].text().into(),
+        groups: owned_texts(&spec["groups"]),
+        extra,
+    })
 }
 
 /// The selector as in a query. Requirements that a query cannot have are left out, which asks about more objects.
@@ -124,10 +128,9 @@ fn selector(selector: &Value, format: fn(&Value) -> Option<String>) -> String {
 
 fn field_requirement(requirement: &Value) -> Option<String> {
     let key = Some(requirement["key"].text()).filter(|key| !key.contains(['\\', ',', '=', '!']))?;
-    let escaped = |text: &Value| text.text().replace('\\', r"\\").replace(',', r"\,").replace('=', r"\=");
     match (requirement["operator"].text(), requirement["values"].items()) {
-        ("In", [value]) => Some(format!("{key}={}", escaped(value))),
-        ("NotIn", [value]) => Some(format!("{key}!={}", escaped(value))),
+        ("In", [value]) => Some(format!("{key}={}", escaped_field_value(value))),
+        ("NotIn", [value]) => Some(format!("{key}!={}", escaped_field_value(value))),
         _ => None,
     }
 }
@@ -142,4 +145,12 @@ fn label_requirement(requirement: &Value) -> Option<String> {
         "DoesNotExist" => Some(format!("!{key}")),
         _ => None,
     }
+}
+
+fn owned_texts(list: &Value) -> Vec<String> {
+    list.texts().map(str::to_owned).collect()
+}
+
+fn escaped_field_value(text: &Value) -> String {
+    text.text().replace('\\', r"\\").replace(',', r"\,").replace('=', r"\=")
 }

@@ -127,9 +127,12 @@ fn status_of(error: ApplyError) -> Status {
         ApplyError::WrongKind(_) | ApplyError::HasManagedFields => Status::bad_request(error.to_string()),
         ApplyError::Mismatch { .. } => Status::new(500, Reason::Unknown, error.to_string()),
         ApplyError::Conflicts(conflicts) => {
-            let cause = |Conflict { message, path }| Cause { reason: "FieldManagerConflict".to_owned(), message, field: path };
-            let details = Details { causes: conflicts.causes.into_iter().map(cause).collect(), ..Details::default() };
+            let details = Details { causes: conflicts.causes.into_iter().map(conflict_cause).collect(), ..Details::default() };
             Status { details: Some(details), ..Status::new(409, Reason::Conflict, conflicts.message) }
         }
     }
+}
+
+fn conflict_cause(Conflict { message, path }: Conflict) -> Cause {
+    Cause { reason: "FieldManagerConflict".to_owned(), message, field: path }
 }

@@ -84,18 +84,12 @@ impl DeleteOptions {
     /// # Errors
     /// As [`DeleteOptions::parse`].
     pub fn from_value(body: &Value) -> Result<Self, Status> {
-        let malformed = |what: &str| Status::bad_request(format!("DeleteOptions: {what} has the wrong type"));
         if !body.is_object() && !body.is_null() {
             return Err(Status::bad_request("DeleteOptions: the body is not an object"));
         }
         if body.get("kind").and_then(Value::as_str).is_some_and(|kind| !kind.is_empty() && kind != "DeleteOptions") {
             return Err(Status::bad_request(format!("expected DeleteOptions, got {}", body["kind"])));
         }
-        let text = |value: Option<&Value>, what: &str| match value {
-            None | Some(Value::Null) => Ok(None),
-            Some(Value::String(text)) => Ok(Some(text.clone())),
-            Some(_) => Err(malformed(what)),
-        };
         let grace_period_seconds = match body.get("gracePeriodSeconds") {
             None | Some(Value::Null) => None,
             Some(value) => Some(value.as_i64().ok_or_else(|| malformed("gracePeriodSeconds"))?),
@@ -104,12 +98,12 @@ impl DeleteOptions {
             None | Some(Value::Null) => None,
             Some(value) => Some(value.as_bool().ok_or_else(|| malformed("orphanDependents"))?),
         };
-        let policy = text(body.get("propagationPolicy"), "propagationPolicy")?;
+        let policy = optional_text(body.get("propagationPolicy"), "propagationPolicy")?;
         let dry_run = body.get("dryRun").and_then(Value::as_array);
         Ok(Self {
             grace_period_seconds: grace_period_seconds.map(non_negative_period),
-            uid: text(body.pointer("/preconditions/uid"), "preconditions.uid")?,
-            resource_version: text(body.pointer("/preconditions/resourceVersion"), "preconditions.resourceVersion")?,
+            uid: optional_text(body.pointer("/preconditions/uid"), "preconditions.uid")?,
+            resource_version: optional_text(body.pointer("/preconditions/resourceVersion"), "preconditions.resourceVersion")?,
             propagation: propagation(orphan_dependents, policy.as_deref())?,
             has_old_propagation: orphan_dependents.is_some(),
             persistence: persistence(KIND, dry_run.into_iter().flatten().filter_map(Value::as_str))?,
@@ -142,11 +136,10 @@ fn non_negative_period(seconds: i64) -> i64 {
 }
 
 fn propagation(orphan_dependents: Option<bool>, policy: Option<&str>) -> Result<Option<Propagation>, Status> {
-    let refused = |error| invalid_options(KIND, &[error]);
     match (orphan_dependents, policy) {
         (Some(_), Some(policy)) => {
             let why = "orphanDependents and deletionPropagation cannot be both set";
-            Err(refused(FieldError::invalid("propagationPolicy", policy, why)))
+            Err(invalid_option(FieldError::invalid("propagationPolicy", policy, why)))
         }
         (Some(true), None) => Ok(Some(Propagation::Orphan)),
         (Some(false), None) => Ok(Some(Propagation::Background)),
@@ -156,7 +149,7 @@ fn propagation(orphan_dependents: Option<bool>, policy: Option<&str>) -> Result<
         (None, Some("Foreground")) => Ok(Some(Propagation::Foreground)),
         (None, Some(other)) => {
             let supported = &["Foreground", "Background", "Orphan", "nil"];
-            Err(refused(FieldError::not_supported("propagationPolicy", other, supported)))
+            Err(invalid_option(FieldError::not_supported("propagationPolicy", other, supported)))
         }
     }
 }
@@ -311,4 +304,20 @@ fn finalizers_for(resource: &Resource, object: &Value, propagation: Option<Propa
         finalizers.push(FOREGROUND.to_owned());
     }
     finalizers
+}
+
+fn optional_text(value: Option<&Value>, what: &str) -> Result<Option<String>, Status> {
+    match value {
+        None | Some(Value::Null) => Ok(None),
+        Some(Value::String(text)) => Ok(Some(text.clone())),
+        Some(_) => Err(malformed(what)),
+    }
+}
+
+fn malformed(what: &str) -> Status {
+    Status::bad_request(format!("DeleteOptions: {what} has the wrong type"))
+}
+
+fn invalid_option(error: FieldError) -> Status {
+    invalid_options(KIND, &[error])
 }

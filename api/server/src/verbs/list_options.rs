@@ -148,20 +148,23 @@ impl ContinueToken {
     /// 400 for a token that this server has not made.
     pub fn decode(text: &str) -> Result<Self, Status> {
         use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-        let broken = || Status::bad_request("continue key is not valid: it was not made by this server");
-        let bytes = URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).map_err(|_| broken())?;
-        let value: Value = serde_json::from_slice(&bytes).map_err(|_| broken())?;
+        let bytes = URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).map_err(|_| invalid_token())?;
+        let value: Value = serde_json::from_slice(&bytes).map_err(|_| invalid_token())?;
         let revision = match &value["rv"] {
             newest if newest.as_i64() == Some(-1) => None,
-            revision => Some(Revision(revision.as_u64().filter(|revision| *revision > 0).ok_or_else(broken)?)),
+            revision => Some(Revision(revision.as_u64().filter(|revision| *revision > 0).ok_or_else(invalid_token)?)),
         };
         match (value["v"].as_str(), value["start"].as_str()) {
             (Some("meta.k8s.io/v1"), Some(after)) => {
                 Ok(Self { revision, after: after.to_owned(), remaining: value["remaining"].as_u64() })
             }
-            _ => Err(broken()),
+            _ => Err(invalid_token()),
         }
     }
+}
+
+fn invalid_token() -> Status {
+    Status::bad_request("continue key is not valid: it was not made by this server")
 }
 
 #[cfg(test)]

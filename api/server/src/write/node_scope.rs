@@ -16,7 +16,6 @@ pub fn check(user: &UserInfo, target: &WriteTarget, current: Option<&Current>, k
     let Some(node) = user.node_name() else { return Ok(()) };
     let is_elsewhere = current.is_some_and(|current| current.value.at("spec.nodeName") != node);
     let is_deletion = kind == WriteKind::Delete;
-    let other_name = |kind: &str| format!("can only access {kind} with the same name as the requesting node");
     let why = match (target.resource.group.as_ref(), target.resource.plural.as_ref()) {
         ("", "nodes") if target.name != node => format!("node \"{node}\" is not allowed to modify node \"{}\"", target.name),
         ("", "pods") if is_elsewhere => {
@@ -27,8 +26,8 @@ pub fn check(user: &UserInfo, target: &WriteTarget, current: Option<&Current>, k
         ("coordination.k8s.io", "leases") if target.namespace.as_deref() != Some("kube-node-lease") => {
             "can only access leases in the \"kube-node-lease\" system namespace".to_owned()
         }
-        ("coordination.k8s.io", "leases") if target.name != node => other_name("node lease"),
-        ("storage.k8s.io", "csinodes") if target.name != node => other_name("CSINode"),
+        ("coordination.k8s.io", "leases") if target.name != node => other_name_message("node lease"),
+        ("storage.k8s.io", "csinodes") if target.name != node => other_name_message("CSINode"),
         ("resource.k8s.io", "resourceslices") if is_elsewhere => {
             let verb = if is_deletion { "delete" } else { "update" };
             format!("can only {verb} ResourceSlice with the same NodeName as the requesting node")
@@ -37,4 +36,8 @@ pub fn check(user: &UserInfo, target: &WriteTarget, current: Option<&Current>, k
         _ => return Ok(()),
     };
     Err(target.forbidden(&why))
+}
+
+fn other_name_message(kind: &str) -> String {
+    format!("can only access {kind} with the same name as the requesting node")
 }

@@ -32,8 +32,8 @@ pub struct QuotaLock<'a> {
 impl<'a> QuotaLock<'a> {
     /// `None` for a write that changes no quota.
     pub async fn acquire(writer: &'a Writer, target: &WriteTarget, extras: &TransactionExtras) -> Option<Self> {
-        let is_quota = |key: &[u8]| keys::split(key).is_some_and(|(segment, _)| CHARGED_KINDS.contains(&segment));
-        let is_charged = extras.compares.iter().any(|compare| matches!(&compare.range, KeyRange::One(key) if is_quota(key)));
+        let is_charged =
+            extras.compares.iter().any(|compare| matches!(&compare.range, KeyRange::One(key) if is_charged_key(key)));
         if !is_charged && !target.resource.is(BuiltIn::ResourceQuotas) {
             return None;
         }
@@ -54,4 +54,8 @@ impl<'a> QuotaLock<'a> {
         // Several quotas take several revisions.
         let _ = objects.caches().wait_for(objects.store().revision()).await;
     }
+}
+
+fn is_charged_key(key: &[u8]) -> bool {
+    keys::split(key).is_some_and(|(segment, _)| CHARGED_KINDS.contains(&segment))
 }

@@ -119,10 +119,7 @@ impl Rule {
 
     fn matches_request(&self, request: &Attributes<'_>) -> bool {
         let matches_target = match request.url {
-            Some(url) => {
-                let matches = |pattern: &String| pattern.strip_suffix('*').map_or(pattern == url, |start| url.starts_with(start));
-                !self.is_for_resources() && empty_or_any(&self.urls, matches)
-            }
+            Some(url) => !self.is_for_resources() && empty_or_any(&self.urls, |pattern| matches_url(pattern, url)),
             None => {
                 self.urls.is_empty()
                     && empty_or_any(&self.namespaces, |namespace| namespace == request.namespace)
@@ -158,6 +155,13 @@ fn is_url_pattern(url: &str) -> bool {
 
 fn is_group_pattern(group: &str) -> bool {
     matches!(group, "" | "*") || is_dns1123_subdomain(group).is_empty()
+}
+
+fn matches_url(pattern: &str, url: &str) -> bool {
+    match pattern.strip_suffix('*') {
+        Some(start) => url.starts_with(start),
+        None => pattern == url,
+    }
 }
 
 #[cfg(test)]

@@ -30,8 +30,7 @@ impl<'a> Jwt<'a> {
     pub fn parse(token: &'a str) -> Option<Self> {
         let (signed, signature) = token.rsplit_once('.')?;
         let (header, claims) = signed.split_once('.')?;
-        let object = |part| Some(parse_json(&decode(part)?).ok()?.value).filter(Value::is_object);
-        Some(Self { header: object(header)?, claims: object(claims)?, signed, signature: decode(signature)? })
+        Some(Self { header: decode_object(header)?, claims: decode_object(claims)?, signed, signature: decode(signature)? })
     }
 
     /// False if the token's algorithm does not fit the key, and so for `none` and `HS256`.
@@ -74,4 +73,8 @@ pub fn unverified_issuer(token: &str) -> Option<String> {
 
 pub fn decode(part: &str) -> Option<Vec<u8>> {
     BASE64_URL_SAFE_NO_PAD.decode(part).ok()
+}
+
+fn decode_object(part: &str) -> Option<Value> {
+    Some(parse_json(&decode(part)?).ok()?.value).filter(Value::is_object)
 }

@@ -54,16 +54,15 @@ async fn verify(access: &Access, token: &Token<'_>, now: Timestamp) -> Result<Op
     if let Some(verified) = access.verified_tokens.get(&token.digest, now) {
         return find_key(access, &verified.key_id, now).await.map(|_| Some(verified));
     }
-    let is_own = |issuer: &str| issuer == LEGACY_ISSUER || access.config.service_accounts.issuers().any(|own| own == issuer);
     // Parsed claims can be large, so they are not kept while an unknown caller waits for the store.
-    let own = unverified_issuer(token.text).filter(|issuer| is_own(issuer)).and_then(|_| Jwt::parse(token.text));
+    let own = unverified_issuer(token.text).filter(|issuer| is_own_issuer(access, issuer)).and_then(|_| Jwt::parse(token.text));
     let Some(mut key_id) = own.map(|jwt| jwt.header["kid"].text().to_owned()) else { return Ok(None) };
     if key_id.is_empty() {
         key_id = search_key_id(access, token, now).await?;
     }
     let key = read_key(&find_key(access, &key_id, now).await?.value["jwk"]);
     let jwt = Jwt::parse(token.text).filter(|jwt| key.is_some_and(|key| jwt.is_signed_by(&key)));
-    let jwt = jwt.ok_or_else(|| TokenError::Invalid(BAD_SIGNATURE.to_owned()))?;
+    let jwt = jwt.ok_or_else(bad_signature)?;
     let verified = Arc::new(VerifiedToken::new(&key_id, &jwt.claims, token.digest));
     let bytes = token.text.len() + jwt.audiences().count() * size_of::<String>();
     access.verified_tokens.insert(token.digest, verified.clone(), bytes, Timestamp::MAX);
@@ -73,7 +72,6 @@ async fn verify(access: &Access, token: &Token<'_>, now: Timestamp) -> Result<Op
 /// The tokens in Secrets from before Kubernetes 1.16 name no key. Only imported keys can have signed them.
 async fn search_key_id(access: &Access, token: &Token<'_>, now: Timestamp) -> Result<String, TokenError> {
     let records = access.key_records().await.map_err(unavailable)?;
-    let bad_signature = || TokenError::Invalid(BAD_SIGNATURE.to_owned());
     let jwt = Jwt::parse(token.text).ok_or_else(bad_signature)?;
     for record in records.iter().filter(|record| record.is_trusted(now) && record.is_imported()) {
         if read_key(&record.value["jwk"]).is_some_and(|key| jwt.is_signed_by(&key)) {
@@ -89,11 +87,19 @@ async fn find_key(access: &Access, id: &str, now: Timestamp) -> Result<Arc<KeyRe
     }
     // Another master may have published the key a moment ago.
     access.objects.catch_up().await.map_err(unavailable)?;
-    access.trusted_key(id, now).await.map_err(unavailable)?.ok_or_else(|| TokenError::Invalid(BAD_SIGNATURE.to_owned()))
+    access.trusted_key(id, now).await.map_err(unavailable)?.ok_or_else(bad_signature)
 }
 
 /// The token may be valid, so the client must not get 401.
 fn unavailable(status: Status) -> TokenError {
     tracing::debug!(%status, "failed to check a service account token");
     TokenError::Busy
+}
+
+fn is_own_issuer(access: &Access, issuer: &str) -> bool {
+    issuer == LEGACY_ISSUER || access.config.service_accounts.issuers().any(|own| own == issuer)
+}
+
+fn bad_signature() -> TokenError {
+    TokenError::Invalid(BAD_SIGNATURE.to_owned())
 }

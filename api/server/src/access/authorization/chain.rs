@@ -121,8 +121,7 @@ impl Access {
     pub(super) async fn confirm_policy(&self) -> Result<(), Status> {
         let started = Instant::now();
         let confirmed = timeout(CATCH_UP_TIMEOUT, self.objects.catch_up()).await;
-        let too_slow = |_| Status::unavailable("this master cannot confirm that its permissions are current");
-        confirmed.map_err(too_slow)??;
+        confirmed.map_err(|_| Status::unavailable("this master cannot confirm that its permissions are current"))??;
         *self.policy_confirmed_at.lock() = Some(started);
         Ok(())
     }

@@ -55,9 +55,6 @@ fn review(version: &str, user: &UserInfo, asked: &Attributes<'_>) -> Value {
 }
 
 fn resource_attributes(asked: &Attributes<'_>) -> Value {
-    let selector = |text: &str, requirements: fn(&str) -> Option<Value>| {
-        without_empty(json!({ "requirements": (text.len() <= SELECTOR_LIMIT_BYTES).then(|| requirements(text)) }))
-    };
     without_empty(json!({
         "verb": asked.verb,
         "group": asked.group,
@@ -66,8 +63,8 @@ fn resource_attributes(asked: &Attributes<'_>) -> Value {
         "subresource": asked.subresource,
         "namespace": asked.namespace,
         "name": asked.name,
-        "fieldSelector": selector(asked.field_selector, field_requirements),
-        "labelSelector": selector(asked.label_selector, label_requirements),
+        "fieldSelector": selector_attributes(asked.field_selector, field_requirements),
+        "labelSelector": selector_attributes(asked.label_selector, label_requirements),
     }))
 }
 
@@ -100,4 +97,8 @@ fn without_empty(mut object: Value) -> Value {
         fields.retain(|_, value| !value.is_zero());
     }
     object
+}
+
+fn selector_attributes(text: &str, requirements: fn(&str) -> Option<Value>) -> Value {
+    without_empty(json!({ "requirements": (text.len() <= SELECTOR_LIMIT_BYTES).then(|| requirements(text)) }))
 }

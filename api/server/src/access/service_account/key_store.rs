@@ -73,8 +73,9 @@ impl Access {
     /// The record stays, so that no master publishes the key again.
     pub async fn revoke_key(&self, id: &str) -> Result<KeyRecord, Status> {
         loop {
-            let missing = || Status::new(404, Reason::NotFound, format!("signing key {id:?} not found"));
-            let mut record = self.key_record(id).await?.ok_or_else(missing)?;
+            let Some(mut record) = self.key_record(id).await? else {
+                return Err(Status::new(404, Reason::NotFound, format!("signing key {id:?} not found")));
+            };
             record.value.set_default("revoked", time_text(self.objects.now()));
             if self.write_key_record(&record).await? {
                 self.key_ring.forget(id);
@@ -93,25 +94,18 @@ impl Access {
 
     async fn read_key_records(&self, range: KeyRange) -> Result<Vec<KeyRecord>, Status> {
         let found = self.objects.store().range(RangeRequest::new(range)).await.map_err(|error| status_of(&error))?;
-        let parse = |stored: KeyValue| {
-            let record =
-                KeyRecord { value: serde_json::from_slice(&stored.value).unwrap_or_default(), revision: stored.mod_revision };
-            let damaged = || Status::internal(format!("the record {:?} is damaged; delete it with etcdctl", stored.key));
-            if stored.key == record.store_key() { Ok(record) } else { Err(damaged()) }
-        };
-        found.key_values.into_iter().map(parse).collect()
+        found.key_values.into_iter().map(parse_record).collect()
     }
 
     /// False if another writer was faster. Also removes keys that expired long ago, so that a wrong clock does little harm.
     async fn write_key_record(&self, record: &KeyRecord) -> Result<bool, Status> {
         let key = record.store_key();
         let long_ago = self.objects.now() - ROTATION_INTERVAL;
-        let unchanged = |record: &KeyRecord| Compare::mod_revision(record.store_key(), record.revision);
-        let mut compares = vec![unchanged(record)];
+        let mut compares = vec![revision_compare(record)];
         let mut success = vec![Operation::put(key.clone(), record.value.to_string())];
         let is_obsolete = |other: &KeyRecord| !other.is_revoked() && !other.is_trusted(long_ago) && other.store_key() != key;
         for obsolete in self.key_records().await.unwrap_or_default().into_iter().filter(is_obsolete).take(REMOVAL_LIMIT) {
-            compares.push(unchanged(&obsolete));
+            compares.push(revision_compare(&obsolete));
             success.push(Operation::delete(obsolete.store_key()));
         }
         let transaction = Transaction { compares, success, ..Transaction::default() };
@@ -120,4 +114,17 @@ impl Access {
         self.objects.catch_up().await?;
         Ok(result.succeeded)
     }
+}
+
+fn damaged_record(stored: &KeyValue) -> Status {
+    Status::internal(format!("the record {:?} is damaged; delete it with etcdctl", stored.key))
+}
+
+fn parse_record(stored: KeyValue) -> Result<KeyRecord, Status> {
+    let record = KeyRecord { value: serde_json::from_slice(&stored.value).unwrap_or_default(), revision: stored.mod_revision };
+    if stored.key == record.store_key() { Ok(record) } else { Err(damaged_record(&stored)) }
+}
+
+fn revision_compare(record: &KeyRecord) -> Compare {
+    Compare::mod_revision(record.store_key(), record.revision)
 }

@@ -48,14 +48,10 @@ impl SigningKey {
 
     fn new(key: &dyn rustls::sign::SigningKey) -> Option<Self> {
         let encoded = key.public_key()?;
-        let on_curve = |curve: &str, point: &[u8]| {
-            let (x, y) = point[1..].split_at(point.len() / 2);
-            (json!({ "kty": "EC", "crv": curve, "x": encode(x), "y": encode(y) }), Some(x.len()))
-        };
         let (algorithm, scheme, (public_members, number_bytes)) = match PublicKey::from_der(&encoded).ok()? {
-            PublicKey::P256(point) => ("ES256", SignatureScheme::ECDSA_NISTP256_SHA256, on_curve("P-256", &point)),
-            PublicKey::P384(point) => ("ES384", SignatureScheme::ECDSA_NISTP384_SHA384, on_curve("P-384", &point)),
-            PublicKey::P521(point) => ("ES512", SignatureScheme::ECDSA_NISTP521_SHA512, on_curve("P-521", &point)),
+            PublicKey::P256(point) => ("ES256", SignatureScheme::ECDSA_NISTP256_SHA256, curve_members("P-256", &point)),
+            PublicKey::P384(point) => ("ES384", SignatureScheme::ECDSA_NISTP384_SHA384, curve_members("P-384", &point)),
+            PublicKey::P521(point) => ("ES512", SignatureScheme::ECDSA_NISTP521_SHA512, curve_members("P-521", &point)),
             PublicKey::Rsa { modulus, exponent } => {
                 let members = json!({ "kty": "RSA", "n": encode(modulus), "e": encode(exponent) });
                 ("RS256", SignatureScheme::RSA_PKCS1_SHA256, (members, None))
@@ -89,4 +85,10 @@ impl SigningKey {
         }
         Some(format!("{signed}.{}", encode(signature)))
     }
+}
+
+/// The members of the JSON Web Key for a point on a curve, and the length of each coordinate.
+fn curve_members(curve: &str, point: &[u8]) -> (Value, Option<usize>) {
+    let (x, y) = point[1..].split_at(point.len() / 2);
+    (json!({ "kty": "EC", "crv": curve, "x": encode(x), "y": encode(y) }), Some(x.len()))
 }

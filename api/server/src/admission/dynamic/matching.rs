@@ -28,12 +28,11 @@ fn allows(pattern: &str, text: &str) -> bool {
 impl Rule {
     fn read(rule: &Value) -> Self {
         let list = |name: &str| rule[name].texts().map(str::to_owned).collect();
-        let split = |name: &str| name.split_once('/').map_or((name.into(), String::new()), |(it, sub)| (it.into(), sub.into()));
         Self {
             operations: list("operations"),
             groups: list("apiGroups"),
             versions: list("apiVersions"),
-            resources: rule["resources"].texts().map(split).collect(),
+            resources: rule["resources"].texts().map(split_subresource).collect(),
             names: list("resourceNames"),
             scope: rule["scope"].as_str().unwrap_or("*").to_owned(),
         }
@@ -82,8 +81,7 @@ impl<'a> Subject<'a> {
     pub fn namespace(&self) -> Result<&CachedObject, Status> {
         let name = self.request.namespace_name();
         let found = self.namespace.get_or_init(|| self.objects.cached(BuiltIn::Namespaces, name));
-        let missing = || self.objects.resource(BuiltIn::Namespaces).map(|namespaces| Status::not_found(namespaces, name));
-        found.as_deref().ok_or_else(|| missing().unwrap_or_else(Status::unknown_path))
+        found.as_deref().ok_or_else(|| missing_namespace(self.objects, name))
     }
 
     fn other_versions(&self) -> &[Arc<Resource>] {
@@ -136,8 +134,8 @@ impl Matcher {
 
     /// Whether any request to a resource of this name can match.
     pub fn concerns(&self, plural: &str) -> bool {
-        let names_it = |rule: &Rule| rule.resources.iter().any(|(pattern, _)| allows(pattern, plural));
-        self.rules.as_ref().is_none_or(|rules| rules.iter().any(names_it))
+        let Some(rules) = &self.rules else { return true };
+        rules.iter().flat_map(|rule| &rule.resources).any(|(pattern, _)| allows(pattern, plural))
     }
 
     /// The version of the resource that matches. `object` is null in a deletion.
@@ -166,8 +164,11 @@ impl Matcher {
         if rules.clone().any(|rule| rule.names_version(request.resource)) {
             return Some(request.resource);
         }
-        let other_version = |rule: &Rule| subject.other_versions().iter().find(|other| rule.names_version(other));
-        if self.takes_other_versions { rules.find_map(other_version) } else { None }
+        if self.takes_other_versions {
+            rules.find_map(|rule| subject.other_versions().iter().find(|other| rule.names_version(other)))
+        } else {
+            None
+        }
     }
 
     fn selects_namespace(&self, subject: &Subject<'_>, object: &Value) -> Result<bool, Status> {
@@ -180,5 +181,17 @@ impl Matcher {
             return Ok(self.namespaces.matches(if is_sent { object } else { subject.old }.at("metadata.labels")));
         }
         subject.namespace().map(|namespace| self.namespaces.matches(namespace))
+    }
+}
+
+/// Splits `pods/status` into the resource and the subresource, which is empty for `pods`.
+fn split_subresource(name: &str) -> (String, String) {
+    name.split_once('/').map_or((name.into(), String::new()), |(plural, subresource)| (plural.into(), subresource.into()))
+}
+
+fn missing_namespace(objects: &Objects, name: &str) -> Status {
+    match objects.resource(BuiltIn::Namespaces) {
+        Some(namespaces) => Status::not_found(namespaces, name),
+        None => Status::unknown_path(),
     }
 }

@@ -91,11 +91,9 @@ impl<'a> Request<'a> {
 
     /// An `AdmissionRequest` without its UID and its objects. `matched` is the version that a rule has named.
     pub fn to_json(self, matched: &Resource) -> Value {
-        let kind = |[group, version, kind]: [&str; 3]| json!({ "group": group, "version": version, "kind": kind });
-        let resource = |it: &Resource| json!({ "group": it.group, "version": it.version, "resource": it.plural });
         let mut request = json!({
-            "kind": kind(self.kind_in(matched)), "resource": resource(matched),
-            "requestKind": kind(self.kind_in(self.resource)), "requestResource": resource(self.resource),
+            "kind": kind_json(self.kind_in(matched)), "resource": resource_json(matched),
+            "requestKind": kind_json(self.kind_in(self.resource)), "requestResource": resource_json(self.resource),
             "operation": self.operation.name(), "userInfo": self.context.user.to_json(),
             "dryRun": self.is_dry_run, "options": self.options_json(),
         });
@@ -132,4 +130,12 @@ impl<'a> Request<'a> {
         }
         options
     }
+}
+
+fn kind_json([group, version, kind]: [&str; 3]) -> Value {
+    json!({ "group": group, "version": version, "kind": kind })
+}
+
+fn resource_json(resource: &Resource) -> Value {
+    json!({ "group": resource.group, "version": resource.version, "resource": resource.plural })
 }

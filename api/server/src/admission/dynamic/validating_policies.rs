@@ -107,9 +107,8 @@ impl Verdict {
 }
 
 fn message<'s>(validation: &'s Validation, series: &mut Series<'s>) -> Result<String, ExpressionError> {
-    let is_usable = |text: &str| !text.is_empty() && text.len() <= MESSAGE_LIMIT_BYTES && !text.contains('\n');
     match validation.message_expression.as_ref().map(|expression| series.output(expression)) {
-        Some(Ok(Output::String(text))) if is_usable(text.trim()) => Ok(text.trim().to_owned()),
+        Some(Ok(Output::String(text))) if is_usable_message(text.trim()) => Ok(text.trim().to_owned()),
         Some(Err(ExpressionError::BudgetExhausted)) => Err(ExpressionError::BudgetExhausted),
         _ => Ok(validation.message.clone()),
     }
@@ -204,4 +203,8 @@ fn refusal(request: &Request<'_>, object: &Value, policy: &Policy, binding: Opti
     let mut status = Status { code, reason, ..request.forbidden(object, &message) };
     status.details.get_or_insert_default().causes.push(Cause { message, ..Cause::default() });
     status
+}
+
+fn is_usable_message(text: &str) -> bool {
+    !text.is_empty() && text.len() <= MESSAGE_LIMIT_BYTES && !text.contains('\n')
 }

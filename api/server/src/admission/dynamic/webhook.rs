@@ -41,25 +41,25 @@ pub type NumberedWebhook = (usize, Arc<Webhook>);
 
 impl Webhook {
     pub fn compile_all(configuration: &Value, phase: Phase) -> Vec<Arc<Self>> {
-        let compile = |webhook: &Value| {
-            let conditions = Conditions::compile(webhook);
-            let known = |version: &str| ["v1", "v1beta1"].into_iter().find(|known| *known == version);
-            Arc::new(Self {
-                phase,
-                configuration: metadata::name(configuration).to_owned(),
-                name: webhook["name"].text().to_owned(),
-                matcher: Matcher::of_webhook(webhook),
-                needs: Needs::of_programs(conditions.programs()),
-                conditions,
-                client_config: Arc::new(webhook["clientConfig"].clone()),
-                review_version: webhook["admissionReviewVersions"].texts().find_map(known).unwrap_or("v1"),
-                timeout: Duration::from_secs(webhook["timeoutSeconds"].int().unsigned_abs()),
-                ignores_failures: webhook["failurePolicy"] == "Ignore",
-                is_reinvoked: webhook["reinvocationPolicy"] == "IfNeeded",
-                logged_at: Mutex::default(),
-            })
-        };
-        configuration["webhooks"].items().iter().map(compile).collect()
+        configuration["webhooks"].items().iter().map(|webhook| Self::compile(configuration, webhook, phase)).collect()
+    }
+
+    fn compile(configuration: &Value, webhook: &Value, phase: Phase) -> Arc<Self> {
+        let conditions = Conditions::compile(webhook);
+        Arc::new(Self {
+            phase,
+            configuration: metadata::name(configuration).to_owned(),
+            name: webhook["name"].text().to_owned(),
+            matcher: Matcher::of_webhook(webhook),
+            needs: Needs::of_programs(conditions.programs()),
+            conditions,
+            client_config: Arc::new(webhook["clientConfig"].clone()),
+            review_version: webhook["admissionReviewVersions"].texts().find_map(known_review_version).unwrap_or("v1"),
+            timeout: Duration::from_secs(webhook["timeoutSeconds"].int().unsigned_abs()),
+            ignores_failures: webhook["failurePolicy"] == "Ignore",
+            is_reinvoked: webhook["reinvocationPolicy"] == "IfNeeded",
+            logged_at: Mutex::default(),
+        })
     }
 
     pub fn log_failure(&self, error: &dyn Display) {
@@ -76,4 +76,8 @@ impl Webhook {
             "failed to call an admission webhook, so the writes that it matches {writes}; repair it or delete its configuration"
         );
     }
+}
+
+fn known_review_version(version: &str) -> Option<&'static str> {
+    ["v1", "v1beta1"].into_iter().find(|known| *known == version)
 }

@@ -156,14 +156,20 @@ fn refusal(webhook: &str, given: &Value) -> Status {
 }
 
 fn read_details(details: &Value) -> Details {
-    let text = |object: &Value, field: &str| object[field].text().to_owned();
-    let cause = |it: &Value| Cause { reason: text(it, "reason"), message: text(it, "message"), field: text(it, "field") };
     Details {
         name: text(details, "name"),
         group: text(details, "group"),
         kind: text(details, "kind"),
         uid: text(details, "uid"),
-        causes: details["causes"].items().iter().map(cause).collect(),
+        causes: details["causes"].items().iter().map(read_cause).collect(),
         retry_after_seconds: details["retryAfterSeconds"].as_u64().and_then(|seconds| seconds.try_into().ok()),
     }
+}
+
+fn read_cause(cause: &Value) -> Cause {
+    Cause { reason: text(cause, "reason"), message: text(cause, "message"), field: text(cause, "field") }
+}
+
+fn text(object: &Value, field: &str) -> String {
+    object[field].text().to_owned()
 }

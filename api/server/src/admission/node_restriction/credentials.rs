@@ -92,13 +92,10 @@ fn needs_audience(objects: &Objects, pod: &Value, audience: &str) -> bool {
 }
 
 fn csi_driver(objects: &Objects, pod: &Value, volume: &Value) -> Option<Value> {
-    let of_source = |source: &Value| {
-        let migrated = MIGRATED_SOURCES.iter().find(|(field, _)| source.has(field)).map(|(_, driver)| *driver);
-        Some(objects.cached(BuiltIn::CsiDrivers, source.at("csi.driver").as_str().or(migrated)?)?.value())
-    };
-    let Some(claim) = references::claim_name(pod, volume) else { return of_source(volume) };
+    let Some(claim) = references::claim_name(pod, volume) else { return driver_of_source(objects, volume) };
     let claim = core_object(objects, BuiltIn::PersistentVolumeClaims, pod.at("metadata.namespace").as_str(), &claim)?;
-    of_source(&core_object(objects, BuiltIn::PersistentVolumes, None, claim.at("spec.volumeName").text())?["spec"])
+    let persistent_volume = core_object(objects, BuiltIn::PersistentVolumes, None, claim.at("spec.volumeName").text())?;
+    driver_of_source(objects, &persistent_volume["spec"])
 }
 
 /// What is false in the spec of a PodCertificateRequest. A `pod` is given as `namespace/name`.
@@ -158,4 +155,9 @@ fn named_object(
 
 fn core_object(objects: &Objects, resource: BuiltIn, namespace: Option<&str>, name: &str) -> Option<Value> {
     Some(objects.cached(resource, &object_path(namespace, name))?.value())
+}
+
+fn driver_of_source(objects: &Objects, source: &Value) -> Option<Value> {
+    let migrated = MIGRATED_SOURCES.iter().find(|(field, _)| source.has(field)).map(|(_, driver)| *driver);
+    Some(objects.cached(BuiltIn::CsiDrivers, source.at("csi.driver").as_str().or(migrated)?)?.value())
 }

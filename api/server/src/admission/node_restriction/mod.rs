@@ -81,27 +81,33 @@ impl Plugin for NodeRestriction {
 }
 
 fn refusal_of_claim_status(node: &str, old: &Value, new: &Value) -> Option<String> {
-    let other_fields = |claim: &Value| {
-        let mut claim = claim.clone();
-        for field in EXPANSION_FIELDS {
-            claim.remove_at(field);
-        }
-        claim
-    };
-    let why = || format!("node \"{node}\" is not allowed to update fields other than status.quantity and status.conditions");
-    (other_fields(old) != other_fields(new)).then(why)
+    if without_expansion_fields(old) == without_expansion_fields(new) {
+        return None;
+    }
+    Some(format!("node \"{node}\" is not allowed to update fields other than status.quantity and status.conditions"))
 }
 
 fn refusal_of_volume(node: &str, old: &Value, new: &Value) -> Option<String> {
-    let other_fields = |volume: &Value| {
-        let mut annotations = volume.at("metadata.annotations").as_object().cloned().unwrap_or_default();
-        annotations.retain(|key, _| !VOLUME_REPORTS.contains(&key.as_str()));
-        let mut volume = volume.clone();
-        for field in ["metadata.resourceVersion", "metadata.managedFields", "metadata.annotations"] {
-            volume.remove_at(field);
-        }
-        (volume, annotations)
-    };
-    let is_allowed = old.at("metadata.labels")[VOLUME_NODE_LABEL] == node && other_fields(old) == other_fields(new);
+    let is_allowed =
+        old.at("metadata.labels")[VOLUME_NODE_LABEL] == node && without_volume_reports(old) == without_volume_reports(new);
     (!is_allowed).then(|| format!("node \"{node}\" can only set {} on its own volumes", VOLUME_REPORTS.join(" and ")))
+}
+
+fn without_expansion_fields(claim: &Value) -> Value {
+    let mut claim = claim.clone();
+    for field in EXPANSION_FIELDS {
+        claim.remove_at(field);
+    }
+    claim
+}
+
+/// What a node must not change in a PersistentVolume: the object without annotations, and the annotations without its reports.
+fn without_volume_reports(volume: &Value) -> (Value, serde_json::Map<String, Value>) {
+    let mut annotations = volume.at("metadata.annotations").as_object().cloned().unwrap_or_default();
+    annotations.retain(|key, _| !VOLUME_REPORTS.contains(&key.as_str()));
+    let mut volume = volume.clone();
+    for field in ["metadata.resourceVersion", "metadata.managedFields", "metadata.annotations"] {
+        volume.remove_at(field);
+    }
+    (volume, annotations)
 }

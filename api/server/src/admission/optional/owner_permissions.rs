@@ -42,9 +42,10 @@ impl Plugin for OwnerPermissions {
         if draft.old.is_some() && !self.may(write, &deletion).await {
             return Err(target.forbidden("cannot set an ownerRef on a resource you can't delete: , <nil>"));
         }
-        let blocks = |owner: &&Value| owner["blockOwnerDeletion"].flag();
-        for owner in
-            owners.iter().filter(blocks).filter(|owner| before.iter().filter(blocks).all(|old| old["uid"] != owner["uid"]))
+        for owner in owners
+            .iter()
+            .filter(blocks_deletion)
+            .filter(|owner| before.iter().filter(blocks_deletion).all(|old| old["uid"] != owner["uid"]))
         {
             self.check_blocking(write, namespace, owner).await?;
         }
@@ -82,4 +83,8 @@ impl OwnerPermissions {
         };
         Err(write.target.forbidden(&format!("cannot set blockOwnerDeletion {why}")))
     }
+}
+
+fn blocks_deletion(owner: &&Value) -> bool {
+    owner["blockOwnerDeletion"].flag()
 }

@@ -231,8 +231,7 @@ fn dropped_capabilities(pod: &CheckedPod) -> Option<Violation> {
 }
 
 fn volume_types(pod: &CheckedPod) -> Option<Violation> {
-    let is_restricted = |field: &&str| *field != "name" && !SAFE_VOLUME_TYPES.contains(field);
-    let found = pod.in_volumes(|volume| volume.entries().map(|(field, _)| field.as_str()).filter(is_restricted));
+    let found = pod.in_volumes(|volume| volume.entries().map(|(field, _)| field.as_str()).filter(is_restricted_volume_type));
     Some(("restricted volume types", format!("{} {}", found.using("restricted volume type")?, quoted(&found.values))))
 }
 
@@ -245,4 +244,8 @@ fn non_root(pod: &CheckedPod) -> Option<Violation> {
 fn root_user(pod: &CheckedPod) -> Option<Violation> {
     let found = pod.anywhere(|part| part.at("securityContext.runAsUser").as_i64().filter(|user| *user == 0));
     Some(("runAsUser=0", format!("{} must not set runAsUser=0", found.subject()?)))
+}
+
+fn is_restricted_volume_type(field: &&str) -> bool {
+    *field != "name" && !SAFE_VOLUME_TYPES.contains(field)
 }

@@ -60,8 +60,7 @@ impl PodSecurityConfig {
         check_type([&file.api_version, &file.kind], ["pod-security.admission.config.k8s.io/v1", "PodSecurityConfiguration"])?;
         let given = file.defaults.unwrap_or_default();
         let exemptions = file.exemptions.unwrap_or_default();
-        let is_known = |key: &str| matches!(key.strip_suffix("-version").unwrap_or(key), "enforce" | "audit" | "warn");
-        if let Some(key) = given.keys().find(|key| !is_known(key)) {
+        if let Some(key) = given.keys().find(|key| !is_known_default(key)) {
             return Err(PluginConfigError::UnknownPodSecurityDefault { key: key.clone() });
         }
         if [&exemptions.usernames, &exemptions.namespaces, &exemptions.runtime_classes].iter().any(|names| names.contains("")) {
@@ -74,4 +73,8 @@ impl PodSecurityConfig {
             None => Ok(Self { defaults, exemptions }),
         }
     }
+}
+
+fn is_known_default(key: &str) -> bool {
+    matches!(key.strip_suffix("-version").unwrap_or(key), "enforce" | "audit" | "warn")
 }

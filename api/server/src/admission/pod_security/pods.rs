@@ -68,7 +68,9 @@ impl Plugin for PodSecurity {
         }
         let Some(policy) = policy_for(&self.config.get(), write, &*namespace, pod) else { return Ok(()) };
         let report = |standard| Some(format!("PodSecurity \"{standard}\": {}", violations(pod, standard)?.details()));
-        if let Some(report) = write.context.audit.is_on().then_some(policy.audit).and_then(report) {
+        if write.context.audit.is_on()
+            && let Some(report) = report(policy.audit)
+        {
             annotate(write, "audit-violations", format_args!("would violate {report}"));
         }
         if template.is_none() {

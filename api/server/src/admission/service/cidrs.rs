@@ -68,11 +68,7 @@ impl FromStr for ServiceCidr {
     type Err = ConfigError;
 
     fn from_str(text: &str) -> Result<Self, ConfigError> {
-        let allowed = |range: &IpCidr| match range.family() {
-            IpFamily::V4 => V4_PREFIX_LENGTHS.contains(&range.prefix_length()),
-            IpFamily::V6 => V6_PREFIX_LENGTHS.contains(&range.prefix_length()),
-        };
-        text.parse().ok().filter(allowed).map(Self).ok_or_else(|| ConfigError::ServiceCidr(text.to_owned()))
+        text.parse().ok().filter(has_allowed_size).map(Self).ok_or_else(|| ConfigError::ServiceCidr(text.to_owned()))
     }
 }
 
@@ -124,6 +120,13 @@ impl FromStr for ServiceCidrs {
             return Err(ConfigError::SameFamily(text.to_owned()));
         }
         Ok(Self { first, second })
+    }
+}
+
+fn has_allowed_size(range: &IpCidr) -> bool {
+    match range.family() {
+        IpFamily::V4 => V4_PREFIX_LENGTHS.contains(&range.prefix_length()),
+        IpFamily::V6 => V6_PREFIX_LENGTHS.contains(&range.prefix_length()),
     }
 }
 

@@ -46,12 +46,11 @@ impl FromStr for NodePortRange {
 
     /// As in Kubernetes, `30000+100` is the same as `30000-30100`.
     fn from_str(text: &str) -> Result<Self, InvalidPortRange> {
-        let port = |text: &str| text.trim().parse::<u16>().map_err(|_| InvalidPortRange);
         let (first, last) = if let Some((first, offset)) = text.split_once('+') {
-            (port(first)?, port(first)?.checked_add(port(offset)?).ok_or(InvalidPortRange)?)
+            (parse_port(first)?, parse_port(first)?.checked_add(parse_port(offset)?).ok_or(InvalidPortRange)?)
         } else {
             let (first, last) = text.split_once('-').unwrap_or((text, text));
-            (port(first)?, port(last)?)
+            (parse_port(first)?, parse_port(last)?)
         };
         // Port 0 means that a Service has none.
         let first = first.max(1);
@@ -63,6 +62,10 @@ impl fmt::Display for NodePortRange {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{}-{}", self.first, self.last)
     }
+}
+
+fn parse_port(text: &str) -> Result<u16, InvalidPortRange> {
+    text.trim().parse::<u16>().map_err(|_| InvalidPortRange)
 }
 
 #[cfg(test)]

@@ -95,10 +95,7 @@ impl Filter {
 
 /// Refuses a selector that names a field which the kind does not make selectable.
 fn check_fields(resource: &Resource, fields: &FieldSelector) -> Result<(), Status> {
-    let is_known = |field: &str| {
-        matches!(field, "metadata.name" | "metadata.namespace") || resource.selectable.iter().any(|(name, _)| *name == field)
-    };
-    match fields.requirements().iter().find(|requirement| !is_known(&requirement.field)) {
+    match fields.requirements().iter().find(|requirement| !is_selectable(resource, &requirement.field)) {
         None => Ok(()),
         Some(requirement) if resource.selectable.is_empty() && !resource.is_custom() => {
             let known = r#"only "metadata.name", "metadata.namespace""#;
@@ -107,4 +104,8 @@ fn check_fields(resource: &Resource, fields: &FieldSelector) -> Result<(), Statu
         // kubectl puts the request before this message.
         Some(requirement) => Err(Status::bad_request(format!("field label not supported: {}", requirement.field))),
     }
+}
+
+fn is_selectable(resource: &Resource, field: &str) -> bool {
+    matches!(field, "metadata.name" | "metadata.namespace") || resource.selectable.iter().any(|(name, _)| *name == field)
 }

@@ -92,8 +92,7 @@ fn read_provider(provider: &Value) -> Result<Vec<Provider>, EncryptionConfigErro
 fn read_key(key: &Value) -> Result<Provider, EncryptionConfigError> {
     check_fields(key, &["name", "secret"])?;
     let name = key["name"].text();
-    let is_allowed = |letter: char| letter.is_ascii_graphic() && !":\"\\".contains(letter);
-    if name.is_empty() || name.len() > KEY_NAME_LIMIT_BYTES || name == IDENTITY || !name.chars().all(is_allowed) {
+    if name.is_empty() || name.len() > KEY_NAME_LIMIT_BYTES || name == IDENTITY || !name.chars().all(is_key_name_letter) {
         return Err(EncryptionConfigError::KeyName);
     }
     let key = STANDARD.decode(key["secret"].text().trim()).ok().and_then(|secret| Key::new(name, &secret));
@@ -105,8 +104,7 @@ fn read_key(key: &Value) -> Result<Provider, EncryptionConfigError> {
 fn add(all: &mut Providers, name: &str, providers: &[Provider]) -> Result<(), EncryptionConfigError> {
     let (plural, group) = name.split_once('.').unwrap_or((name, ""));
     let group = if group.is_empty() { "core" } else { group };
-    let is_valid = |part| part == "*" || is_dns1123_subdomain(part).is_empty();
-    if name == "*" || group == "*" && plural != "*" || !is_valid(plural) || !is_valid(group) {
+    if name == "*" || group == "*" && plural != "*" || !is_name_or_wildcard(plural) || !is_name_or_wildcard(group) {
         return Err(EncryptionConfigError::ResourceName);
     }
     if group == "events.k8s.io" {
@@ -117,6 +115,14 @@ fn add(all: &mut Providers, name: &str, providers: &[Provider]) -> Result<(), En
     }
     all.0.entry(group.to_owned()).or_default().entry(plural.to_owned()).or_default().extend_from_slice(providers);
     Ok(())
+}
+
+fn is_key_name_letter(letter: char) -> bool {
+    letter.is_ascii_graphic() && !":\"\\".contains(letter)
+}
+
+fn is_name_or_wildcard(part: &str) -> bool {
+    part == "*" || is_dns1123_subdomain(part).is_empty()
 }
 
 #[cfg(test)]

@@ -24,11 +24,10 @@ pub async fn follow<TimedPermit: Future<Output = Result<Bytes, BoxError>>>(
     mut body: Bytes,
     send: impl Fn(Hop) -> TimedPermit,
 ) -> Result<Bytes, BoxError> {
-    let server = |url: &Uri| (url.scheme().cloned(), exchange::host(url).to_ascii_lowercase(), exchange::port(url));
     let mut url = first_url.clone();
     for _ in 0..MAX_REDIRECTS {
         let request = exchange::request(method.clone(), &url, body.clone())?;
-        let error = match send(Hop { url: url.clone(), request, is_first_server: server(&url) == server(first_url) }).await {
+        let error = match send(Hop { url: url.clone(), request, is_first_server: origin(&url) == origin(first_url) }).await {
             Ok(response) => return Ok(response),
             Err(error) => error,
         };
@@ -49,4 +48,8 @@ pub async fn follow<TimedPermit: Future<Output = Result<Bytes, BoxError>>>(
         url = next.as_str().parse()?;
     }
     Err(format!("stopped after {MAX_REDIRECTS} redirects").into())
+}
+
+fn origin(url: &Uri) -> (Option<http::uri::Scheme>, String, u16) {
+    (url.scheme().cloned(), exchange::host(url).to_ascii_lowercase(), exchange::port(url))
 }

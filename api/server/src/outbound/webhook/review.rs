@@ -138,12 +138,11 @@ impl<S: ReviewStatus> ReviewWebhook<S> {
         }
         let ReviewResponse::<S> { status } =
             decode::response(S::REVIEW_TYPE, &body).map_err(|_| "the response is not a review with a valid status")?;
-        let after = |start: Timestamp, ttl: Duration| start.checked_add(ttl).unwrap_or(Timestamp::MAX);
         if status.is_accepted() {
-            let renew_at = after(now, self.settings.accepted_ttl);
-            self.accepted.insert(key, (status.clone(), renew_at), body.len(), after(renew_at, RENEWAL_PERIOD));
+            let renew_at = saturating_add(now, self.settings.accepted_ttl);
+            self.accepted.insert(key, (status.clone(), renew_at), body.len(), saturating_add(renew_at, RENEWAL_PERIOD));
         } else {
-            self.refused.insert(key, status.clone(), body.len(), after(now, self.settings.refused_ttl));
+            self.refused.insert(key, status.clone(), body.len(), saturating_add(now, self.settings.refused_ttl));
         }
         Ok(status)
     }
@@ -156,4 +155,8 @@ impl<S: ReviewStatus> ReviewWebhook<S> {
         }
         ReviewError::Failed
     }
+}
+
+fn saturating_add(start: Timestamp, ttl: Duration) -> Timestamp {
+    start.checked_add(ttl).unwrap_or(Timestamp::MAX)
 }

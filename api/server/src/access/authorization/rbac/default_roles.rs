@@ -61,13 +61,17 @@ fn empty_role(path: &str) -> Value {
 }
 
 fn binding_of(role: &Value, subjects: &[&str]) -> Value {
-    let subject = |text: &&str| match text.split_once('=') {
-        Some((kind, name)) => json!({ "apiGroup": GROUP, "kind": kind, "name": name }),
-        None => json!({ "kind": "ServiceAccount", "namespace": "kube-system", "name": text }),
-    };
     json!({
         "apiVersion": role["apiVersion"], "kind": format!("{}Binding", role["kind"].text()), "metadata": role["metadata"],
         "roleRef": { "apiGroup": GROUP, "kind": role["kind"], "name": role["metadata"]["name"] },
-        "subjects": subjects.iter().map(subject).collect::<Value>(),
+        "subjects": subjects.iter().map(parse_subject).collect::<Value>(),
     })
+}
+
+/// Reads `Kind=name`. A name alone is a service account in `kube-system`.
+fn parse_subject(text: &&str) -> Value {
+    match text.split_once('=') {
+        Some((kind, name)) => json!({ "apiGroup": GROUP, "kind": kind, "name": name }),
+        None => json!({ "kind": "ServiceAccount", "namespace": "kube-system", "name": text }),
+    }
 }

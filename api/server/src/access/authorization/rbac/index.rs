@@ -94,8 +94,8 @@ impl RbacIndex {
         let (cluster, local) = policy.scopes_of(request.namespace);
         let scopes = || [local, cluster].into_iter().flatten();
         let own = scopes().filter_map(|scope| scope.users.get(user.name.as_str()));
-        let of_groups = scopes().flat_map(|scope| user.groups.iter().filter_map(|group| scope.groups.get(group.as_str())));
-        for grant in own.chain(of_groups).flat_map(BTreeMap::values) {
+        let group_grants = scopes().flat_map(|scope| user.groups.iter().filter_map(|group| scope.groups.get(group.as_str())));
+        for grant in own.chain(group_grants).flat_map(BTreeMap::values) {
             for rule in resolve(&grant.binding.role, (cluster, local)).into_iter().flat_map(|rules| rules.iter()) {
                 comparisons_left = comparisons_left.saturating_sub(rule.comparisons());
                 if comparisons_left == 0 || rule.allows(request) {
@@ -208,8 +208,8 @@ impl Policy {
 impl Scope {
     /// One grant for each binding that names the user or one of the groups.
     fn grants<'a>(&'a self, user: &str, groups: &[&str]) -> impl Iterator<Item = &'a Grant> + use<'a> {
-        let of_groups = groups.iter().filter_map(|group| self.groups.get(*group));
-        let mut grants: Vec<_> = self.users.get(user).into_iter().chain(of_groups).flatten().collect();
+        let group_grants = groups.iter().filter_map(|group| self.groups.get(*group));
+        let mut grants: Vec<_> = self.users.get(user).into_iter().chain(group_grants).flatten().collect();
         grants.sort_unstable_by_key(|(id, grant)| (**id, grant.subject));
         grants.dedup_by_key(|(id, _)| **id);
         grants.into_iter().map(|(_, grant)| grant)
