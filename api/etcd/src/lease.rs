@@ -107,8 +107,8 @@ impl EtcdServer {
     }
 }
 
-/// The remaining time of a lease. A new leader may extend leases, and clocks differ between members, so the result is capped at the
-/// whole time to live.
+/// The remaining time of a lease. A new leader may extend leases, and clocks differ between members, so the result is capped at
+/// the whole time to live.
 fn remaining_seconds(lease: &Lease, now_ms: u64) -> u64 {
     (lease.deadline_ms.saturating_sub(now_ms) / 1000).min(lease.ttl_seconds)
 }

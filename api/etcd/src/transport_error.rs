@@ -40,7 +40,10 @@ impl Future for ResponseFuture {
 /// grpc-go's status for an error of tonic, or `None` if the response needs no change.
 fn grpc_go_status(response: &Response<Body>, path: &str) -> Option<Status> {
     // Only a response without a body has its status in the headers.
-    let status = response.headers().contains_key(Status::GRPC_STATUS).then(|| Status::from_header_map(response.headers()))??;
+    if !response.headers().contains_key(Status::GRPC_STATUS) {
+        return None;
+    }
+    let status = Status::from_header_map(response.headers())?;
     match status.code() {
         Code::Unimplemented if status.message().is_empty() => {
             let (service, method) = path.trim_start_matches('/').split_once('/').unwrap_or((path, ""));

@@ -185,11 +185,11 @@ impl ApiServer {
         })
     }
 
-    /// Fills the watch caches, keeps them up to date and reloads files, until `shutdown` is cancelled or a task panics. All watches
-    /// end then.
+    /// Fills the watch caches, keeps them up to date and reloads files, until `shutdown` is cancelled or a task panics. All
+    /// watches end then.
     ///
-    /// The caches are fed on `cache_threads`. Among requests that work would get only a few revisions each time it runs, and under load
-    /// fall ever further behind.
+    /// The caches are fed on `cache_threads`. Among requests that work would get only a few revisions each time it runs, and
+    /// under load fall ever further behind.
     ///
     /// # Errors
     /// After a panic. The server must then stop, because its objects, keys or policies would grow stale.

@@ -1,5 +1,5 @@
-//! Keeps clients from waiting at a master that has just started and is far behind. In a large cluster it needs many seconds to fill
-//! its caches and to fetch the log, and each request would wait for its timeout before the client tries another master.
+//! Keeps clients from waiting at a master that has just started and is far behind. In a large cluster it needs many seconds to
+//! fill its caches and to fetch the log, and each request would wait for its timeout before the client tries another master.
 
 use std::time::Duration;
 
@@ -49,7 +49,8 @@ impl FirstCatchUp {
         *self.0.borrow() == Progress::CaughtUp
     }
 
-    /// Lets a request pass once this master has caught up. Shortly after the start it waits for that, and later it rejects at once.
+    /// Lets a request pass once this master has caught up. Shortly after the start it waits for that, and later it rejects at
+    /// once.
     ///
     /// # Errors
     /// 503 with `Retry-After`, as nothing has been done yet.

@@ -1,4 +1,5 @@
-//! Files with policies and keys, which can change while the server runs. After a change with an error, the old content stays in force.
+//! Files with policies and keys, which can change while the server runs. After a change with an error, the old content stays in
+//! force.
 
 use std::{
     fmt::Display,

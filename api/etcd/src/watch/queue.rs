@@ -1,4 +1,5 @@
-//! The responses of one watch stream that wait for its client. When the queue is full, watchers pause and later continue from history.
+//! The responses of one watch stream that wait for its client. When the queue is full, watchers pause and later continue from
+//! history.
 
 use std::sync::Arc;
 

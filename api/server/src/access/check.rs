@@ -18,11 +18,13 @@ use crate::{
     query::Query,
 };
 
-/// The paths below this are for machines that have no certificate yet. The binary adds them, and they check their callers themselves.
+/// The paths below this are for machines that have no certificate yet. The binary adds them, and they check their callers
+/// themselves.
 pub const JOIN_PATHS: &str = "/trireme/v1/join/";
 
 impl Access {
-    /// Authenticates the caller, applies impersonation, and authorizes the request. Returns the context in which the request runs.
+    /// Authenticates the caller, applies impersonation, and authorizes the request. Returns the context in which the request
+    /// runs.
     ///
     /// # Errors
     /// 401, 403, or 503 when this master cannot decide.

@@ -1,4 +1,5 @@
-//! The file of `--admission-control-config-file`: the settings of admission plug-ins, in the file itself or in files that it names.
+//! The file of `--admission-control-config-file`: the settings of admission plug-ins, in the file itself or in files that it
+//! names.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,5 @@
-//! Refuses a change of a pod that its node does not declare to support (Kubernetes' NodeDeclaredFeatureValidator admission plugin).
+//! Refuses a change of a pod that its node does not declare to support (Kubernetes' NodeDeclaredFeatureValidator admission
+//! plugin).
 
 use async_trait::async_trait;
 use serde_json::Value;

@@ -1,5 +1,5 @@
-//! Gives a new claim or Ingress without a class the default one (Kubernetes' DefaultStorageClass and DefaultIngressClass admission
-//! plugins).
+//! Gives a new claim or Ingress without a class the default one (Kubernetes' DefaultStorageClass and DefaultIngressClass
+//! admission plugins).
 
 use std::cmp::Reverse;
 

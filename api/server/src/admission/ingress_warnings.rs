@@ -1,5 +1,5 @@
-//! Warns at once about what the built-in gateway cannot follow in an Ingress or an IngressClass. It refuses nothing, because the same
-//! manifests must stay valid for other controllers.
+//! Warns at once about what the built-in gateway cannot follow in an Ingress or an IngressClass. It refuses nothing, because the
+//! same manifests must stay valid for other controllers.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! A new Node gets no pods until the node controller has seen its conditions (Kubernetes' TaintNodesByCondition admission plugin).
+//! A new Node gets no pods until the node controller has seen its conditions (Kubernetes' TaintNodesByCondition admission
+//! plugin).
 
 use async_trait::async_trait;
 use serde_json::{Value, json};

@@ -88,7 +88,8 @@ pub trait Plugin: Send + Sync {
         Ok(TransactionExtras::default())
     }
 
-    /// Replaces [`Plugin::validate`] in a plug-in that also warns, or that calls admission webhooks. It must not change the object.
+    /// Replaces [`Plugin::validate`] in a plug-in that also warns, or that calls admission webhooks. It must not change the
+    /// object.
     async fn review(&self, write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), PlanError> {
         let extras = self.validate(write, draft).await?;
         draft.extras.extend(extras);

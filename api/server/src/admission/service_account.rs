@@ -1,4 +1,5 @@
-//! Gives a pod its service account, with a token volume and the account's pull secrets (Kubernetes' ServiceAccount admission plugin).
+//! Gives a pod its service account, with a token volume and the account's pull secrets (Kubernetes' ServiceAccount admission
+//! plugin).
 
 use std::collections::HashSet;
 

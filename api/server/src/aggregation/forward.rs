@@ -47,7 +47,7 @@ impl Aggregation {
         }
         let deadline = Instant::now() + time_limit;
         let wants_upgrade = parts.headers.contains_key(header::UPGRADE);
-        let permit = (is_long_running || wants_upgrade).then(|| self.limits.open_stream(&context.user.name)).transpose()?;
+        let permit = if is_long_running || wants_upgrade { Some(self.limits.open_stream(&context.user.name)?) } else { None };
         let client = permit.as_ref().and_then(|permit| take_upgrade(&mut parts, permit));
 
         let mut forwarded = Request::new(timeout_at(deadline, body::read(body, &mut seat)).await.map_err(|_| timed_out())??);

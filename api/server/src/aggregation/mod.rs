@@ -1,5 +1,5 @@
-//! Aggregated APIs: versions of API groups that other servers serve, as APIServices say. Each master probes those servers by itself,
-//! and keeps what they say about themselves.
+//! Aggregated APIs: versions of API groups that other servers serve, as APIServices say. Each master probes those servers by
+//! itself, and keeps what they say about themselves.
 //!
 //! - **Invariant**: discovery never waits for another server.
 //! - **Invariant**: no APIService takes over a built-in group other than the metrics groups.

@@ -13,8 +13,8 @@ const SELECTORS: [&str; 2] = ["fieldSelector", "labelSelector"];
 /// Servers ignore what exceeds their own limit, and that may be a selector. Node.js has this one.
 const MAX_PARAMETERS: usize = 1000;
 
-/// The query is encoded again, because servers differ in what they make of `;`, of invalid escapes, of repeated parameters, and of the
-/// values of `watch`. The query of a subresource decides nothing, and may be meant for a program behind a proxy.
+/// The query is encoded again, because servers differ in what they make of `;`, of invalid escapes, of repeated parameters, and
+/// of the values of `watch`. The query of a subresource decides nothing, and may be meant for a program behind a proxy.
 ///
 /// # Errors
 /// 400 or 404 for an ambiguous path, 400 for too many parameters.

@@ -1,5 +1,5 @@
-//! Who has seats and who waits. Kubernetes hashes flows into a fixed number of queues. Here each flow has its own, so two flows never
-//! share one.
+//! Who has seats and who waits. Kubernetes hashes flows into a fixed number of queues. Here each flow has its own, so two flows
+//! never share one.
 
 use std::{
     collections::{BTreeSet, HashMap, VecDeque},
@@ -42,7 +42,8 @@ struct LevelQueues {
     waiting: u64,
     /// Those with a running or a waiting request.
     flows: HashMap<u64, FlowQueue>,
-    /// The flows that wait only for the level, in the order in which they are served: by their seats, then by their oldest ticket.
+    /// The flows that wait only for the level, in the order in which they are served: by their seats, then by their oldest
+    /// ticket.
     dispatch_order: BTreeSet<(u64, u64, u64)>,
     large_bodies: Arc<Semaphore>,
 }

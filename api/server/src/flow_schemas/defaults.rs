@@ -1,5 +1,5 @@
-//! The FlowSchemas and priority levels that every cluster has: Kubernetes' own, and a pair for the heartbeats of nodes. They count
-//! as present before the leader has stored them.
+//! The FlowSchemas and priority levels that every cluster has: Kubernetes' own, and a pair for the heartbeats of nodes. They
+//! count as present before the leader has stored them.
 
 use serde_json::{Value, json};
 use trireme_kinds::builtin::cluster::mandatory_specs;
@@ -45,7 +45,8 @@ fn schemas() -> [(&'static str, Value); 10] {
     let anyone = json!([group_subject(UNAUTHENTICATED), group_subject(AUTHENTICATED)]);
     let nodes = json!([group_subject(NODES)]);
 
-    let everything = json!({ "resourceRules": [cluster_wide_rule("*", &["*"])], "nonResourceRules": [{ "verbs": ["*"], "nonResourceURLs": ["*"] }] });
+    let all_paths = json!({ "verbs": ["*"], "nonResourceURLs": ["*"] });
+    let everything = json!({ "resourceRules": [cluster_wide_rule("*", &["*"])], "nonResourceRules": [all_paths] });
     let probes = json!({ "nonResourceRules": [{ "verbs": ["get"], "nonResourceURLs": ["/healthz", "/readyz", "/livez"] }] });
     let elections = json!({ "resourceRules": [lease_rule(&["get", "create", "update"], "*")] });
     let heartbeats = json!({ "resourceRules": [lease_rule(&["*"], "kube-node-lease")] });

@@ -143,7 +143,16 @@ impl ListBody {
 
 /// How many of the first sizes it takes to reach a limit; all if they stay below it.
 pub fn count_within(sizes: impl Iterator<Item = usize>, limit: usize) -> usize {
-    sizes.scan(0, |total, size| (*total < limit).then(|| *total += size)).count()
+    let mut count = 0;
+    let mut total = 0;
+    for size in sizes {
+        if total >= limit {
+            break;
+        }
+        total += size;
+        count += 1;
+    }
+    count
 }
 
 fn protobuf_head(api_version: &str, kind: &str, metadata: Value, items: &[Bytes]) -> Vec<u8> {

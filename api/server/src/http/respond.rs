@@ -174,10 +174,12 @@ fn object(code: u16, resource: &Resource, json: Bytes, options: &ResponseOptions
 }
 
 pub fn value_document(code: u16, value: &Value, encoding: Encoding) -> Response<ResponseBody> {
-    match (encoding == Encoding::Protobuf).then(|| protobuf::encode(value)) {
-        Some(Some(body)) => document(code, body.into(), encoding),
-        Some(None) => document(code, form::to_json(value).into(), Encoding::Json),
-        None => document(code, form::to_json(value).into(), encoding),
+    if encoding != Encoding::Protobuf {
+        return document(code, form::to_json(value).into(), encoding);
+    }
+    match protobuf::encode(value) {
+        Some(body) => document(code, body.into(), encoding),
+        None => document(code, form::to_json(value).into(), Encoding::Json),
     }
 }
 

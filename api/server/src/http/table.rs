@@ -61,7 +61,8 @@ pub fn columns(resource: &Resource) -> Value {
         .collect()
 }
 
-/// The JSON of one object's row. The server has made the object's JSON itself, so it is valid, and its parts are copied as they are.
+/// The JSON of one object's row. The server has made the object's JSON itself, so it is valid, and its parts are copied as they
+/// are.
 pub fn row(resource: &Resource, json: &[u8], include: IncludeObject, now: Timestamp, version: &str) -> Vec<u8> {
     let object = match resource.behaviour.row_fields() {
         Some(fields) => fields.parse(json).unwrap_or_default(),

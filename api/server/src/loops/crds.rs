@@ -56,7 +56,7 @@ struct Crds {
 
 pub async fn run(server: &Arc<ApiServer>, context: &RequestContext) {
     let Some(resource) = server.objects.resource(BuiltIn::CustomResourceDefinitions).cloned() else { return };
-    let Some(mut changes) = server.objects.caches().get(&resource).map(Changes::of) else { return };
+    let Some(mut changes) = server.objects.caches().get(&resource).map(Changes::all) else { return };
     let crds = Crds { server: server.clone(), context: context.clone(), resource };
     let mut summaries = Summaries::new();
     let mut cleanups = HashMap::new();

@@ -1,8 +1,8 @@
 //! Deletes Events that were last written longer ago than `--event-ttl`. kube-apiserver does that with leases of etcd.
 //!
 //! The times in an Event come from its client, so they are ignored. Instead the leader notes from time to time which revision the
-//! newest Event has, and deletes all Events up to that revision when the note is old enough. The notes are in the store, so that a new
-//! leader does not start to count again. As in Kubernetes, expiry passes neither admission nor finalizers.
+//! newest Event has, and deletes all Events up to that revision when the note is old enough. The notes are in the store, so that
+//! a new leader does not start to count again. As in Kubernetes, expiry passes neither admission nor finalizers.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 

@@ -88,7 +88,8 @@ enum MigrationError {
     UpdateCrd(Status),
 }
 
-/// Writes each object of the resource back unchanged. For a custom resource, it then removes the old versions from the CRD's status.
+/// Writes each object of the resource back unchanged. For a custom resource, it then removes the old versions from the CRD's
+/// status.
 async fn migrate(server: &ApiServer, context: &RequestContext, wanted: &Value) -> Result<(), MigrationError> {
     let name = [wanted["resource"].text(), wanted["group"].text()].join(".");
     let name = name.trim_end_matches('.');

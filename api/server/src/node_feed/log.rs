@@ -116,9 +116,11 @@ impl Position {
             self.revision = *last;
             return Some(frame.clone());
         }
-        (self.is_restarting && log.head >= self.required).then(|| {
-            (self.revision, self.is_restarting) = (log.head, false);
-            Frame::Complete(log.head).encode()
-        })
+        if !self.is_restarting || log.head < self.required {
+            return None;
+        }
+        self.revision = log.head;
+        self.is_restarting = false;
+        Some(Frame::Complete(log.head).encode())
     }
 }

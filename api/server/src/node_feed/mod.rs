@@ -61,7 +61,8 @@ impl NodeFeed {
         }
     }
 
-    /// The frames for a reader that has everything up to `after`. If it gets all objects, they are at least as new as the caches now.
+    /// The frames for a reader that has everything up to `after`. If it gets all objects, they are at least as new as the caches
+    /// now.
     pub fn read(&self, after: u64) -> impl Stream<Item = Bytes> + Send + use<> {
         let position = Position::new(after, self.rows.lock().head);
         stream::unfold((self.log.subscribe(), position), |(mut log, mut position)| async move {

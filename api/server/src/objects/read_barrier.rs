@@ -19,8 +19,8 @@ type Caller = oneshot::Sender<Result<Revision, StoreError>>;
 
 pub struct ReadBarrier {
     store: Arc<dyn Store>,
-    /// The callers of the next barrier, for each runtime on which a task serves them. A caller relies only on its own runtime, because
-    /// another one may be busy.
+    /// The callers of the next barrier, for each runtime on which a task serves them. A caller relies only on its own runtime,
+    /// because another one may be busy.
     waiting: Mutex<HashMap<runtime::Id, Vec<Caller>>>,
 }
 

@@ -1,5 +1,5 @@
-//! What a pod or claim refers to, and what a Node claims as its own. The cache keeps both beside each object, so that the rules for node
-//! agents need not parse objects.
+//! What a pod or claim refers to, and what a Node claims as its own. The cache keeps both beside each object, so that the rules
+//! for node agents need not parse objects.
 
 use std::{collections::BTreeSet, net::IpAddr};
 

@@ -161,8 +161,8 @@ impl Outbound {
         None
     }
 
-    /// Connects to another port of a node than its agent's. The node itself writes its address, so it must not lead to a master, which
-    /// may have services that trust their own machine.
+    /// Connects to another port of a node than its agent's. The node itself writes its address, so it must not lead to a master,
+    /// which may have services that trust their own machine.
     async fn dial_server(&self, address: SocketAddr) -> Result<Connection, DialError> {
         let is_master = self.objects.masters().iter().any(|master| master.ip() == address.ip().to_canonical());
         if is_master || !is_allowed(address.ip(), NodeReach::Network) {

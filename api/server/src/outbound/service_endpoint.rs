@@ -145,8 +145,8 @@ impl Outbound {
         Ok(ready)
     }
 
-    /// The node of the pod behind an endpoint. `None` if the endpoint has another address than that pod: an EndpointSlice of a user
-    /// could name any server.
+    /// The node of the pod behind an endpoint. `None` if the endpoint has another address than that pod: an EndpointSlice of a
+    /// user could name any server.
     fn node_of_endpoint(&self, namespace: &str, endpoint: &ReadyEndpoint) -> Option<String> {
         let pod = self.objects.cached(BuiltIn::Pods, &format!("{namespace}/{}", endpoint.pod_name.as_ref()?))?.value();
         let has_address = pod.at("status.podIPs").items().iter().any(|own| own["ip"].text().parse() == Ok(endpoint.address.ip()));

@@ -48,8 +48,8 @@ const MAX_STREAMS: u32 = 1000;
 /// A client is told to reconnect this long before its certificate expires, so that no request on its way gets 401.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(5);
 const KEEP_ALIVE: Duration = Duration::from_secs(30);
-/// The limit for the headers of a request (`DefaultMaxHeaderBytes` in Go's `net/http`). The path with its query has a lower one: the
-/// crate `http` holds at most 65,534 bytes, and hyper rejects a longer one with 414.
+/// The limit for the headers of a request (`DefaultMaxHeaderBytes` in Go's `net/http`). The path with its query has a lower one:
+/// the crate `http` holds at most 65,534 bytes, and hyper rejects a longer one with 414.
 const MAX_HEADER_BYTES: u32 = 1 << 20;
 
 #[derive(Debug, thiserror::Error)]

@@ -43,10 +43,10 @@ const BATCH_BYTES: usize = 32 * 1024;
 /// resourceVersion are no longer available, the only event is the error 410. Clients list again when they get this error in the
 /// stream, as from `k8s.io/apiserver/pkg/storage/cacher`.
 ///
-/// Nothing ends a running watch when its master is cut off from the majority. The master applies no more changes, so the stream stays
-/// open without events, and its bookmarks repeat the last revision. The watch continues without a gap when the master has rejoined.
-/// Until then, only its timeout or the client can end it. A new watch without a resourceVersion fails on such a master, because it
-/// needs a read barrier, but a new watch from a revision that the master has is accepted.
+/// Nothing ends a running watch when its master is cut off from the majority. The master applies no more changes, so the stream
+/// stays open without events, and its bookmarks repeat the last revision. The watch continues without a gap when the master has
+/// rejoined. Until then, it ends only at its timeout, at shutdown, or when the client leaves. A new watch without a
+/// resourceVersion fails on such a master, because it needs a read barrier.
 ///
 /// # Errors
 /// 400 or 422 for invalid parameters, 429 when too many watches are open, 504 for a resourceVersion that this server does not
@@ -60,7 +60,8 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<ApiR
     // The leader's own loops must work however many watches others have.
     let is_own_loop = request.context.origin == Origin::ControlLoop;
     let permit = if is_own_loop { None } else { Some(server.limits.open_watch(&request.context.user.name)?) };
-    // A streaming list (`sendInitialEvents=true`). Without that parameter, a watch from a snapshot also sends the initial objects.
+    // A streaming list (`sendInitialEvents=true`). Without that parameter, a watch from a snapshot also sends the initial
+    // objects.
     let is_watch_list = options.initial_events == Some(InitialEvents::Sent);
     let start = choose_start(server, &options, is_watch_list).await?;
     let cache = server.objects.refreshed_cache(&request.resource).await?;
@@ -91,8 +92,8 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<ApiR
         },
     };
     let duration = watch_duration(server, options.timeout_seconds);
-    // The informers of control loops get a bookmark at once. After a change of leader they count as synced only when they have seen
-    // the new leader's revision, and a resource without changes sends no other event.
+    // The informers of control loops get a bookmark at once. After a change of leader they count as synced only when they have
+    // seen the new leader's revision, and a resource without changes sends no other event.
     let first_bookmark = if is_own_loop { Duration::ZERO } else { server.settings.bookmark_period };
     let running = RunningWatch {
         server: server.clone(),
@@ -303,7 +304,8 @@ impl RunningWatch {
         self.is_finished = true;
     }
 
-    /// Encodes the events that are ready, while the batch has room. Returns whether the watcher is still connected and has no more.
+    /// Encodes the events that are ready, while the batch has room. Returns whether the watcher is still connected and has no
+    /// more.
     fn drain_ready_events(&mut self) -> bool {
         while self.has_room() {
             match self.subscription.try_next() {

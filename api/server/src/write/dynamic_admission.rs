@@ -33,8 +33,8 @@ impl Write<'_> {
         })
     }
 
-    /// Like [`Self::dynamic_request`], for the stored object. It is also `None` if the request has a document of its own, such as a
-    /// Scale or an Eviction.
+    /// Like [`Self::dynamic_request`], for the stored object. It is also `None` if the request has a document of its own, such as
+    /// a Scale or an Eviction.
     pub fn dynamic_request_for(&self, operation: Operation, part: Part) -> Option<Request<'_>> {
         let request = self.dynamic_request(operation).filter(|request| !request.has_document())?;
         Some(Request { subresource: subresource_name(part), ..request })

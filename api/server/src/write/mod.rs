@@ -62,7 +62,8 @@ pub trait Modification: Send {
     /// Plans the write. `current` is `None` when the object does not exist.
     ///
     /// # Errors
-    /// Usually the refusal for the client. If `current` may have been stale, the server first plans again from a linearizable read.
+    /// Usually the refusal for the client. If `current` may have been stale, the server first plans again from a linearizable
+    /// read.
     async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, PlanError>;
 
     fn kind(&self) -> WriteKind {
@@ -178,8 +179,8 @@ impl<'a> Write<'a> {
     /// stale, which the transaction finds out. A refusal, a dry run and a write that changes nothing send no transaction, so they
     /// are planned from a linearizable read before they are reported.
     ///
-    /// Webhooks are slow, so a plan may call them only if it holds no lock and cannot be based on a stale object. Any other plan that
-    /// reaches a webhook ends with [`PlanError::NeedsWebhook`], and is repeated from a linearizable read without locks.
+    /// Webhooks are slow, so a plan may call them only if it holds no lock and cannot be based on a stale object. Any other plan
+    /// that reaches a webhook ends with [`PlanError::NeedsWebhook`], and is repeated from a linearizable read without locks.
     ///
     /// [`Modification::plan`] may be called several times, so it must not have effects of its own.
     ///
@@ -311,8 +312,8 @@ enum RunEnd {
 /// The object from which a write is planned.
 struct Basis {
     current: Option<Current>,
-    /// A local read may be stale. A transaction finds that out, because the store compares the revision. A refusal or a dry run sends
-    /// no transaction, so it needs a linearizable read.
+    /// A local read may be stale. A transaction finds that out, because the store compares the revision. A refusal or a dry run
+    /// sends no transaction, so it needs a linearizable read.
     is_linearizable: bool,
 }
 

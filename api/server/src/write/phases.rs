@@ -74,7 +74,8 @@ pub async fn plan_update_with_managed_fields(
         write.admission().dynamic().review(&write.request(), &mut draft).await?;
         // The old object has the allocated values. Those in the update may be false.
         let mut extras = write.admission().release(&write.request(), old).await?;
-        // These comparisons make the write fail if it was admitted without a webhook or a policy that this master has not seen yet.
+        // These comparisons make the write fail if it was admitted without a webhook or a policy that this master has not seen
+        // yet.
         extras.compares.append(&mut draft.extras.compares);
         return Ok(Plan { change: PlannedChange::Remove(draft.object), extras, warnings: draft.warnings });
     }

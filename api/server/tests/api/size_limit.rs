@@ -1,5 +1,5 @@
-//! What still works when the store has reached its size limit. This store refuses every write that is not exempt, as a real one does
-//! with writes that grow it once it is far over its limit.
+//! What still works when the store has reached its size limit. This store refuses every write that is not exempt, as a real one
+//! does with writes that grow it once it is far over its limit.
 
 use std::{sync::atomic::Ordering, time::Duration};
 

@@ -27,7 +27,7 @@ async fn the_rest_of_a_list_is_dropped_when_its_client_stalls() {
     tokio::time::pause();
     tokio::time::sleep(Duration::from_secs(120)).await;
     tokio::time::resume();
-    let error = list.into_body().collect().await.err().expect("the client must not take a part for the whole list");
+    let error = list.into_body().collect().await.expect_err("the client must not take a part for the whole list");
     assert!(error.to_string().contains("stopped reading"), "{error}");
     assert_eq!(watch.next().await.expect("an error")["object"]["code"], 410);
     assert_eq!(watch.next().await, None);

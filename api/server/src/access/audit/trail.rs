@@ -1,5 +1,5 @@
-//! Follows one request through its stages. The last event is written when the recording is dropped, so a client cannot avoid it by
-//! closing its connection.
+//! Follows one request through its stages. The last event is written when the recording is dropped, so a client cannot avoid it
+//! by closing its connection.
 
 use std::sync::{Arc, Weak};
 

@@ -28,7 +28,8 @@ pub fn caller(connection: &ServerConnection, client: Option<Identity>) -> Option
     Some(RequestContext::of(UserInfo { name: client.user, uid: uid.to_owned(), groups: client.groups, extra }.authenticated()))
 }
 
-/// When the client's certificate was issued. The cluster's CA makes a certificate valid somewhat earlier, for clocks that are behind.
+/// When the client's certificate was issued. The cluster's CA makes a certificate valid somewhat earlier, for clocks that are
+/// behind.
 pub fn issued_at(connection: &ServerConnection) -> Option<Timestamp> {
     let Certificate { not_before, not_after, .. } = Certificate::from_der(connection.peer_certificates()?.first()?).ok()?;
     let span_seconds = u64::try_from(not_after.as_second() - not_before.as_second()).ok()?;

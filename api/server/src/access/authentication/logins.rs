@@ -1,11 +1,11 @@
 //! Logins to the console: one-time links, and the sessions that they give to the holder of a client certificate.
 //!
-//! A link hands over a token: the token that requested the link, or a new session's token. Both are records in the store, so every
-//! master knows them, and a link works once in the whole cluster.
+//! A link hands over a token: the token that requested the link, or a new session's token. Both are records in the store, so
+//! every master knows them, and a link works once in the whole cluster.
 //!
 //! - **Invariant**: the store has only hashes of secrets, and tokens that are encrypted with them. A snapshot logs nobody in.
-//! - **Invariant**: a link gives no more than its creator has, and for no longer: a session ends with its certificate at the latest,
-//!   and as soon as the master stops trusting any CA that it trusted when the session began.
+//! - **Invariant**: a link gives no more than its creator has, and for no longer: a session ends with its certificate at the
+//!   latest, and as soon as the master stops trusting any CA that it trusted when the session began.
 
 use std::sync::Arc;
 

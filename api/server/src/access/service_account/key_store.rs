@@ -1,7 +1,7 @@
 //! Which key this master signs with, and which keys the cluster trusts (`docs/decisions/012-token-keys.md`).
 //!
-//! Invariants: a private key never leaves this process. Before a token is handed out, the store has the public key, and says that it
-//! is trusted for longer than the token is valid.
+//! Invariants: a private key never leaves this process. Before a token is handed out, the store has the public key, and says that
+//! it is trusted for longer than the token is valid.
 
 use std::sync::Arc;
 

@@ -25,8 +25,8 @@ pub fn marker_key() -> String {
 }
 
 impl Dynamic {
-    /// The comparison that makes a write fail if this master's rules are behind. Call it before the steps. Nodes and control loops
-    /// need none: they act on what they have read from the same caches.
+    /// The comparison that makes a write fail if this master's rules are behind. Call it before the steps. Nodes and control
+    /// loops need none: they act on what they have read from the same caches.
     pub fn stale_rules_compare(&self, request: &Request<'_>) -> Option<Compare> {
         if request.context.origin != Origin::Client || request.context.node_name().is_some() {
             return None;
@@ -108,8 +108,8 @@ impl Dynamic {
         Ok(())
     }
 
-    /// Like [`Self::admit`], for a request that is not part of a plan. Such a request may always call webhooks and is never renamed,
-    /// so a refusal is its only error.
+    /// Like [`Self::admit`], for a request that is not part of a plan. Such a request may always call webhooks and is never
+    /// renamed, so a refusal is its only error.
     pub async fn admit_outside_plan(&self, request: &Request<'_>, object: &mut Value) -> Result<(), Status> {
         debug_assert!(request.webhook_results.is_none());
         self.admit(request, object, &Value::Null).await.map_err(|error| match error {

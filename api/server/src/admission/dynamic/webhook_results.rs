@@ -1,5 +1,5 @@
-//! What the webhooks have decided about one write. A write is planned again when its comparisons fail, and these results keep it from
-//! sending the same request to the same webhooks again.
+//! What the webhooks have decided about one write. A write is planned again when its comparisons fail, and these results keep it
+//! from sending the same request to the same webhooks again.
 
 use parking_lot::Mutex;
 use serde_json::Value;

@@ -84,7 +84,7 @@ pub fn refusal_of_status(node: &str, old: &Value, new: &Value) -> Option<String>
 /// 403 if a node evicts a pod that is not its own.
 pub async fn check_eviction(write: &WriteRequest<'_>) -> Result<(), Status> {
     let Some(node) = write.context.user.node_name() else { return Ok(()) };
-    let stored = write.objects.read_newest(write.target).await?;
+    let stored = write.objects.read_linearizable(write.target).await?;
     let pod = stored.map(|stored| form::parse(&stored.value)).transpose()?;
     if pod.is_some_and(|pod| pod.at("spec.nodeName") != node) {
         return Err(write.target.forbidden(&format!("node {node} can only evict pods with spec.nodeName set to itself")));

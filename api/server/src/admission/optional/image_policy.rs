@@ -12,7 +12,6 @@ use serde_json::{Value, json};
 use trireme_kinds::{
     names::BuiltIn,
     registry::{Part, Resource},
-    status::Status,
 };
 use trireme_schema::json::Json;
 

@@ -1,4 +1,5 @@
-//! The plug-ins for pods that have no settings: AlwaysPullImages, LimitPodHardAntiAffinityTopology and ExtendedResourceToleration.
+//! The plug-ins for pods that have no settings: AlwaysPullImages, LimitPodHardAntiAffinityTopology and
+//! ExtendedResourceToleration.
 
 use std::collections::BTreeSet;
 

@@ -85,7 +85,10 @@ impl Violations {
 
 /// Checks a valid pod or pod template.
 pub fn violations(object: &Value, standard: Standard) -> Option<Violations> {
-    let pod = standard.has_rules().then_some(CheckedPod { object, standard })?;
+    if !standard.has_rules() {
+        return None;
+    }
+    let pod = CheckedPod { object, standard };
     let found: Vec<_> = RULES.iter().filter(|(_, applies)| applies(&pod)).filter_map(|(check, _)| check(&pod)).collect();
     (!found.is_empty()).then_some(Violations(found))
 }

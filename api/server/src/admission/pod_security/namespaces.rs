@@ -118,7 +118,15 @@ fn check_pods(namespace: &str, pods: &[Arc<CachedObject>], standard: Standard, c
         1 => format!("{first} (and 1 other pod): {rules}"),
         _ => format!("{first} (and {others} other pods): {rules}"),
     }));
-    (checked < all).then_some(incomplete).into_iter().chain((!lines.is_empty()).then_some(heading)).chain(lines).collect()
+    let mut warnings = Vec::new();
+    if checked < all {
+        warnings.push(incomplete);
+    }
+    if !lines.is_empty() {
+        warnings.push(heading);
+    }
+    warnings.extend(lines);
+    warnings
 }
 
 #[cfg(test)]

@@ -80,7 +80,7 @@ impl Plugin for PodSecurity {
             }
         }
         let is_enforced = template.is_none() && policy.warn == policy.enforce;
-        if let Some(report) = (!is_enforced).then_some(policy.warn).and_then(report) {
+        if !is_enforced && let Some(report) = report(policy.warn) {
             draft.warnings.push(format!("would violate {report}"));
         }
         Ok(())

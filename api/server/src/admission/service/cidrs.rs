@@ -72,8 +72,8 @@ impl FromStr for ServiceCidr {
     }
 }
 
-/// The cluster's ranges of Services' addresses, such as `10.96.0.0/12,fd00:10:96::/112`. The first one is for Services that ask for no
-/// family.
+/// The cluster's ranges of Services' addresses, such as `10.96.0.0/12,fd00:10:96::/112`. The first one is for Services that ask
+/// for no family.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceCidrs {
     first: ServiceCidr,

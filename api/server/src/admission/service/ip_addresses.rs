@@ -1,5 +1,6 @@
 //! Each allocated cluster IP also has an IPAddress object. Users can delete these objects, and stored data may lack them,
-//! so the key of the allocation decides whether a Service has an address. An IPAddress without such a key reserves its address too.
+//! so the key of the allocation decides whether a Service has an address. An IPAddress without such a key reserves its address
+//! too.
 
 use std::{collections::HashSet, net::IpAddr, sync::Arc};
 

@@ -1,6 +1,7 @@
 //! The OpenAPI documents of a server. Each is made when a client first asks for it, and then kept compressed.
 //!
-//! A document's hash is computed from its input. The index and the response to a client with a current copy thus need no document.
+//! A document's hash is computed from its input. The index and the response to a client with a current copy thus need no
+//! document.
 
 use std::{
     collections::{BTreeMap, HashMap},

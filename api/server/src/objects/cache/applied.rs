@@ -1,5 +1,5 @@
-//! The revision that the caches have reached, and the requests that wait for a later one. Each is woken once. A `watch` channel would
-//! wake thousands for every revision, and so take the CPU from a cache that is behind.
+//! The revision that the caches have reached, and the requests that wait for a later one. Each is woken once. A `watch` channel
+//! would wake thousands for every revision, and so take the CPU from a cache that is behind.
 
 use std::collections::BTreeMap;
 

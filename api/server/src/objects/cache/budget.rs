@@ -1,5 +1,5 @@
-//! Limits on what the caches of all resources keep in addition to the current objects. The limits of each resource are not enough,
-//! because a cluster can have thousands of custom kinds.
+//! Limits on what the caches of all resources keep in addition to the current objects. The limits of each resource are not
+//! enough, because a cluster can have thousands of custom kinds.
 
 use std::{collections::VecDeque, convert::Infallible, sync::Arc, time::Duration};
 
@@ -13,7 +13,8 @@ const RINGS_LIMIT_BYTES: u64 = 384 * 1024 * 1024;
 /// A check looks at every cache, so the feeder checks the limits only after this many bytes of changes.
 pub const CHECK_INTERVAL_BYTES: u64 = 8 * 1024 * 1024;
 
-/// Events stay for at least five of these intervals. That is 75 s, as in Kubernetes: a little longer than the time between bookmarks.
+/// Events stay for at least five of these intervals. That is 75 s, as in Kubernetes: a little longer than the time between
+/// bookmarks.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(15);
 const KEPT_INTERVALS: usize = 5;
 
@@ -48,8 +49,8 @@ fn enforce_limits(catalogue: &Catalogue, rings_limit_bytes: u64, pinned_limit_by
     }
 }
 
-/// The largest size to which all sizes can be cut so that their sum is within the limit (max-min fairness). So a busy kind does not
-/// take the history of a quiet one.
+/// The largest size to which all sizes can be cut so that their sum is within the limit (max-min fairness). So a busy kind does
+/// not take the history of a quiet one.
 fn fair_share(mut sizes: Vec<u64>, limit: u64) -> u64 {
     sizes.sort_unstable();
     let mut left = limit;

@@ -52,9 +52,9 @@ pub struct WatchEvent {
 #[derive(Clone, Debug)]
 pub enum Delivery {
     Event(WatchEvent),
-    /// Several events with the same revision. A stream must not end between them, because its client would resume after all of them.
-    /// The API server gives each object of a kind its own revision, so this occurs only for a transaction through the etcd API, or
-    /// while the masters are upgraded from a version that could not do so.
+    /// Several events with the same revision. A stream must not end between them, because its client would resume after all of
+    /// them. The API server gives each object of a kind its own revision, so this occurs only for a transaction through the etcd
+    /// API, or while the masters are upgraded from a version that could not do so.
     SameRevision(Box<[WatchEvent]>),
     /// The cache was rebuilt, and the events in between are unknown. The watch is over, and the client has to list again.
     Expired,
@@ -78,7 +78,8 @@ impl ObjectChange {
         Self { revision, current, previous, deleted: OnceLock::new() }
     }
 
-    /// Roughly how much memory the event needs. Only the larger of its objects counts, because the events of one object share them.
+    /// Roughly how much memory the event needs. Only the larger of its objects counts, because the events of one object share
+    /// them.
     pub fn size_bytes(&self) -> usize {
         self.current.iter().chain(&self.previous).map(|object| object.json.len()).max().unwrap_or(0) + OVERHEAD_BYTES
     }

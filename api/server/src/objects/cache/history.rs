@@ -193,7 +193,7 @@ impl LoadedEvents {
             previous = event.previous.as_ref().and_then(parse);
             added_bytes += previous.as_ref().map_or(0, |object| object.json.len());
         }
-        let current = (event.kind == EventKind::Put).then(|| parse(&event.key_value)).flatten();
+        let current = if event.kind == EventKind::Put { parse(&event.key_value) } else { None };
         if let Some(object) = &current {
             self.objects.insert(path.to_owned(), object.clone());
         }

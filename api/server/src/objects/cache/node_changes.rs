@@ -1,5 +1,5 @@
-//! At which revisions the pods of each node have changed. After the loss of a master, thousands of nodes resume their watches at once.
-//! This tells what each has missed without a search through the events of all others.
+//! At which revisions the pods of each node have changed. After the loss of a master, thousands of nodes resume their watches at
+//! once. This tells what each has missed without a search through the events of all others.
 
 use std::{
     collections::{HashMap, VecDeque},

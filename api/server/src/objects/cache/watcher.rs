@@ -1,7 +1,7 @@
 //! A watcher's position in the ring of recent events.
 //!
-//! Invariant: only the ring owns events. So a watcher that does not read keeps no objects in memory, and is disconnected when the ring
-//! drops an event that it has not read.
+//! Invariant: only the ring owns events. So a watcher that does not read keeps no objects in memory, and is disconnected when the
+//! ring drops an event that it has not read.
 
 use std::{collections::VecDeque, ops::RangeInclusive, sync::Arc};
 

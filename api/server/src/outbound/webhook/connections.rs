@@ -94,8 +94,9 @@ impl WebhookClients {
     }
 }
 
-/// Tries the addresses in their order. An attempt that takes long goes on beside the next one, so that an address that drops packets
-/// does not use up the time of the call (RFC 8305). Returns the last error if all fail, and `None` if there is no address.
+/// Tries the addresses in their order. An attempt that takes long goes on beside the next one, so that an address that drops
+/// packets does not use up the time of the call (RFC 8305). Returns the last error if all fail, and `None` if there is no
+/// address.
 pub async fn first_to_connect<A, T, E, F: Future<Output = Result<T, E>>>(
     mut addresses: impl Iterator<Item = A>,
     connect: impl Fn(A) -> F,

@@ -17,8 +17,8 @@ pub enum ResponseDecodeError {
     Fields(#[from] serde_json::Error),
 }
 
-/// `type_name` is the name of the Go type, such as `admission.k8s.io.v1.AdmissionReview`. A `null` becomes the zero value of its field,
-/// and bytes become base64 in whichever form they came.
+/// `type_name` is the name of the Go type, such as `admission.k8s.io.v1.AdmissionReview`. A `null` becomes the zero value of its
+/// field, and bytes become base64 in whichever form they came.
 pub fn response<T: DeserializeOwned>(type_name: &str, body: &[u8]) -> Result<T, ResponseDecodeError> {
     let parsed = match parse_json(body) {
         // This also covers JSON with a byte order mark.

@@ -1,4 +1,4 @@
-//! Three managers apply, force, update and patch in generated sequences. Objects, owners and conflicts must be those of
+//! Three managers apply, force, update and patch in generated sequences. Objects, owners and conflicts must be as in
 //! kube-apiserver. Only the code and a digest of each response are kept; record again to see a difference in full.
 
 use std::fs;

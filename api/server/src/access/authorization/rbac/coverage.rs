@@ -71,7 +71,9 @@ impl<'a> Search<'a> {
         for verb in &wanted.verbs {
             if self.narrow(held, |rule| (&rule.verbs, rule.has_verb(verb)))?.is_empty() {
                 self.missing.push((target, verb));
-                (self.missing.len() < MISSING_LIMIT).then_some(())?;
+                if self.missing.len() >= MISSING_LIMIT {
+                    return None;
+                }
             }
         }
         Some(())
@@ -84,7 +86,9 @@ impl<'a> Search<'a> {
         for &rule in held {
             let (searched, has_passed) = test(rule);
             self.spend(WORK_PER_LIST + searched.iter().map(|text| 1 + text.len() / BYTES_PER_WORK).sum::<usize>())?;
-            passed.extend(has_passed.then_some(rule));
+            if has_passed {
+                passed.push(rule);
+            }
         }
         Some(passed)
     }

@@ -247,8 +247,8 @@ impl ResourceCache {
         self.report_slow_watchers(disconnected);
     }
 
-    /// Ends every watch without an error, also those that start later. Their clients resume with the cache that replaces this one.
-    /// Returns whether any watcher has unread events, which it can read for as long as the caller keeps the cache.
+    /// Ends every watch without an error, also those that start later. Their clients resume with the cache that replaces this
+    /// one. Returns whether any watcher has unread events, which it can read for as long as the caller keeps the cache.
     pub(super) fn retire(&self, last: Revision) -> bool {
         let mut state = self.state.lock();
         state.retired_at = Some(last);

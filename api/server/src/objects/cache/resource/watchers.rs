@@ -16,8 +16,8 @@ use crate::objects::cache::{
 };
 
 impl CacheContents {
-    /// The revisions whose events a resuming watch must replay from the ring. The range is as narrow as is cheap to know, because a
-    /// whole zone of nodes may resume at once, and their watches must not each search the ring.
+    /// The revisions whose events a resuming watch must replay from the ring. The range is as narrow as is cheap to know, because
+    /// a whole zone of nodes may resume at once, and their watches must not each search the ring.
     fn revisions_to_replay(&self, bucket: &Bucket, after: Revision) -> Result<Option<RangeInclusive<Revision>>, SubscribeError> {
         let last = match bucket {
             Bucket::Node(node) if self.node_changes.is_complete(node, after) => return Ok(self.node_changes.after(node, after)),
