@@ -1,4 +1,4 @@
-//! The paths that containers may not read or write, unless they are privileged. Those of Kubernetes (`pkg/securitycontext`).
+//! The paths that containers may not read or write, unless they are privileged. The lists are Kubernetes' (`pkg/securitycontext`).
 
 use std::fs;
 
@@ -20,10 +20,10 @@ const MASKED: [&str; 12] = [
 
 pub const READ_ONLY: [&str; 5] = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
-/// The paths that are masked on this machine. Some depend on its processors.
+/// The paths that are masked on this machine. Some depend on its CPUs.
 pub fn masked() -> Vec<String> {
-    let processors = fs::read_dir("/sys/devices/system/cpu").into_iter().flatten().flatten();
-    let throttle = processors.map(|processor| processor.path().join("thermal_throttle")).filter(|path| path.exists());
+    let cpus = fs::read_dir("/sys/devices/system/cpu").into_iter().flatten().flatten();
+    let throttle = cpus.map(|cpu| cpu.path().join("thermal_throttle")).filter(|path| path.exists());
     let throttle = throttle.map(|path| path.to_string_lossy().into_owned());
     MASKED.iter().map(|path| (*path).to_owned()).chain(throttle).collect()
 }

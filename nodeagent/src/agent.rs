@@ -60,8 +60,8 @@ pub enum NodeAgentError {
 /// Runs a node agent until `shutdown` is cancelled. Its pods continue to run after that.
 ///
 /// # Errors
-/// If the runtime does not answer at the start, or the agent cannot create its data directory or listen on its address, or cannot
-/// use its watchdog. The agent waits for an API server that does not answer.
+/// If the runtime does not respond at the start, or the agent cannot create its data directory or listen on its address, or cannot
+/// use its watchdog. The agent waits for an API server that does not respond.
 pub fn run(
     client: Client,
     config: NodeAgentConfig,
@@ -126,7 +126,10 @@ async fn run_agent(
     };
     let drivers = config.data_dir.as_deref().map(open_drivers).transpose()?;
     let is_real = runtime.kind() == RuntimeKind::Real;
-    let shared_dirs = config.data_dir.as_deref().filter(|_| is_real).map(share_dirs).unwrap_or_default();
+    let shared_dirs = match &config.data_dir {
+        Some(data_dir) if is_real => share_dirs(data_dir),
+        _ => Vec::new(),
+    };
     let provisioner = config.data_dir.as_deref().map(|dir| {
         let recorder = events.recorder(local_volumes::PROVISIONER).on_host(&config.name);
         let size_limits = if is_real { config.volume_size_limits } else { SizeLimits::Disabled };
@@ -171,12 +174,15 @@ async fn run_agent(
     if let Some(logs) = &agent.logs {
         logs.restore(&agent.runtime.list_containers().await.unwrap_or_default());
     }
-    let resources = OptionFuture::from(watch_resources(&agent).await);
+    let resources = OptionFuture::from(start_resource_monitors(&agent).await);
     // The writer has its own token: it must also write the events of the shutdown.
     let write_events = async {
-        match Some(events).filter(|_| agent.config.sends_events) {
-            Some(events) => Box::pin(events.run(agent.client.clone(), CancellationToken::new())).await,
-            None => std::future::pending().await,
+        // An agent that sends no events drops their writer at once.
+        if agent.config.sends_events {
+            Box::pin(events.run(agent.client.clone(), CancellationToken::new())).await
+        } else {
+            drop(events);
+            std::future::pending().await
         }
     };
     let serve = async {
@@ -237,7 +243,7 @@ async fn limit_pods(runtime: &dyn Runtime, limit: Capacity) -> Result<(), NodeAg
 }
 
 /// Returns the work that samples usage, evicts pods and removes images. Simulated pods need none of it.
-async fn watch_resources(agent: &AgentContext) -> Option<impl Future<Output = ()>> {
+async fn start_resource_monitors(agent: &AgentContext) -> Option<impl Future<Output = ()>> {
     if agent.runtime.kind() == RuntimeKind::Simulated {
         return None;
     }

@@ -79,7 +79,7 @@ pub struct NodeAgentConfig {
     /// Cancel this when the machine shuts down. The agent then stops its pods, and ends.
     pub power_off: CancellationToken,
     pub shutdown_grace: ShutdownGrace,
-    /// Needs `serving_tls`, because the agent answers its peers.
+    /// Needs `serving_tls`, because the agent serves its peers.
     pub self_fencing: Option<SelfFencingConfig>,
     /// The Services of the cluster, for the environment of containers and the address of the cluster's DNS. Simulated pods need
     /// none.
@@ -113,7 +113,7 @@ pub struct NodeAgentConfig {
     /// The seed for random delays.
     pub seed: u64,
     /// Keeps the pods of one node from delaying the heartbeats of others in the same process. When a zone returns, all its pods
-    /// have work at the same moment, which real nodes would do on their own processors. `None` for an agent that is alone in its
+    /// have work at the same moment, which real nodes would do on their own CPUs. `None` for an agent that is alone in its
     /// process.
     pub pod_threads: Option<Handle>,
     pub more_metrics: Option<Arc<dyn MoreMetrics>>,

@@ -24,7 +24,8 @@ impl KubeletEvents {
     }
 
     pub fn container(&self, pod: &Pod, name: &str, kind: EventKind, reason: &'static str, message: impl Into<String>) {
-        let list = match model::all_slots(pod).iter().find(|slot| slot.name() == name).map(|slot| slot.role) {
+        let list = match model::all_containers(pod).iter().find(|declared| declared.name() == name).map(|declared| declared.role)
+        {
             Some(Role::Init | Role::Sidecar) => "initContainers",
             Some(Role::Ephemeral) => "ephemeralContainers",
             Some(Role::Regular) | None => "containers",

@@ -11,7 +11,7 @@ use trireme_primitives::clock::Clock;
 use crate::{agent, agent::NodeAgentError, capacity::allocatable::Capacity, config::NodeAgentConfig};
 
 const CAPACITY: Capacity = Capacity { cpu_millis: 8000, memory_bytes: 32 << 30, ephemeral_storage_bytes: 100 << 30 };
-/// Simulated containers never change without an event, and checking them makes no request. It would only take processor time
+/// Simulated containers never change without an event, and checking them makes no request. It would only take CPU time
 /// from masters on the same machine.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 

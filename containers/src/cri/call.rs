@@ -14,7 +14,7 @@ pub fn with_timeout<T>(message: T, timeout: Duration) -> Request<T> {
     request
 }
 
-/// The result of a removal. What does not exist is removed. `timeout` is that of the call.
+/// The result of a removal. A missing object counts as removed. `timeout` is the call's timeout.
 pub fn ignore_not_found<T>(result: Result<T, Status>, timeout: Duration) -> Result<(), RuntimeError> {
     match result {
         Ok(_) => Ok(()),
@@ -23,7 +23,7 @@ pub fn ignore_not_found<T>(result: Result<T, Status>, timeout: Duration) -> Resu
     }
 }
 
-/// Converts the error of a call about `what`. `timeout` is that of the call.
+/// Converts the error of a call about `what`. `timeout` is the call's timeout.
 pub fn failed(what: &'static str, timeout: Duration) -> impl FnOnce(Status) -> RuntimeError {
     move |status| match status.code() {
         Code::NotFound => RuntimeError::NotFound { what, id: status.message().to_owned() },

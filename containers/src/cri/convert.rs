@@ -1,4 +1,4 @@
-//! Converts between our types and those of the CRI.
+//! Converts between our types and the CRI's types.
 
 use std::{collections::HashMap, path::Path};
 
@@ -243,7 +243,7 @@ fn pod_labels(pod: &PodIdentity) -> [(String, String); 3] {
 }
 
 fn time(nanoseconds: i64) -> Option<Timestamp> {
-    Timestamp::from_nanosecond(i128::from(nanoseconds)).ok().filter(|_| nanoseconds > 0)
+    if nanoseconds > 0 { Timestamp::from_nanosecond(i128::from(nanoseconds)).ok() } else { None }
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Converts security settings, namespaces and the runtime's features between our types and those of the CRI.
+//! Converts security settings, namespaces and the runtime's features between our types and the CRI's types.
 
 use super::api::{self, security_profile::ProfileType};
 use crate::{

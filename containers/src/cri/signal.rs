@@ -1,4 +1,4 @@
-//! The numbers that signals have in the CRI. They are not those of the kernel.
+//! The numbers that signals have in the CRI. They differ from the kernel's numbers.
 
 /// Numbered from 1. The real-time signals follow.
 const NAMES: &str = "ABRT ALRM BUS CHLD CLD CONT FPE HUP ILL INT IO IOT KILL PIPE POLL PROF PWR QUIT SEGV STKFLT STOP SYS TERM TRAP \

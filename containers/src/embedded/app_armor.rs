@@ -23,19 +23,31 @@ const LOADED_PROFILES: &str = "/sys/kernel/security/apparmor/profiles";
 const RULES_VERSION: &str = "abi/3.0";
 const PARSERS: [&str; 2] = ["/usr/sbin/apparmor_parser", "/sbin/apparmor_parser"];
 
+#[derive(Debug, thiserror::Error)]
+pub enum AppArmorError {
+    #[error("Cannot enforce AppArmor: AppArmor is not enabled on the host")]
+    NotEnabled,
+    #[error("apparmor profile not found {name}; load it on the node with apparmor_parser")]
+    ProfileNotLoaded { name: String },
+    #[error("failed to read {LOADED_PROFILES}: {0}")]
+    ListProfiles(io::Error),
+    #[error("failed to load the default AppArmor profile: {0}")]
+    LoadDefault(io::Error),
+}
+
 /// The name of the profile that confines the container, if one does. Blocking.
 ///
 /// # Errors
 /// If the container asks for a profile that it cannot get.
-pub fn profile_for(security: &ContainerSecurity) -> Result<Option<String>, String> {
+pub fn profile_for(security: &ContainerSecurity) -> Result<Option<String>, AppArmorError> {
     match &security.app_armor {
         AppArmorProfile::Unconfined => Ok(None),
         AppArmorProfile::Unspecified if !machine::has_app_armor() => Ok(None),
-        _ if !machine::has_app_armor() => Err("Cannot enforce AppArmor: AppArmor is not enabled on the host".to_owned()),
+        _ if !machine::has_app_armor() => Err(AppArmorError::NotEnabled),
         AppArmorProfile::Localhost(name) => match is_loaded(name) {
             Ok(true) => Ok(Some(name.clone())),
-            Ok(false) => Err(format!("apparmor profile not found {name}; load it on the node with apparmor_parser")),
-            Err(error) => Err(format!("failed to read {LOADED_PROFILES}: {error}")),
+            Ok(false) => Err(AppArmorError::ProfileNotLoaded { name: name.clone() }),
+            Err(error) => Err(AppArmorError::ListProfiles(error)),
         },
         _ if security.privileged => Ok(None),
         wanted => match load_default() {
@@ -44,7 +56,7 @@ pub fn profile_for(security: &ContainerSecurity) -> Result<Option<String>, Strin
                 tracing::warn!(%error, "failed to load the default AppArmor profile; starting a container without it");
                 Ok(None)
             }
-            Err(error) => Err(format!("failed to load the default AppArmor profile: {error}")),
+            Err(error) => Err(AppArmorError::LoadDefault(error)),
         },
     }
 }

@@ -17,7 +17,7 @@ use nix::{
     unistd::{ForkResult, Pid},
 };
 
-use super::failure::{Failure, FailureContext};
+use super::failure::{LaunchContext, LaunchError};
 
 /// A process of the container can stop the child, and a volume can hang.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(100);
@@ -47,7 +47,7 @@ pub struct Child {
 }
 
 /// The child exits when `work` returns.
-pub fn fork(work: impl FnOnce(&mut Report) -> Result<(), Failure>) -> Result<Child, Failure> {
+pub fn fork(work: impl FnOnce(&mut Report) -> Result<(), LaunchError>) -> Result<Child, LaunchError> {
     let (ours, theirs) = UnixStream::pair().step("create a socket")?;
     // SAFETY: the shim has one thread, so no lock is held in the child.
     match unsafe { nix::unistd::fork() }.step("create a process")? {
@@ -56,7 +56,7 @@ pub fn fork(work: impl FnOnce(&mut Report) -> Result<(), Failure>) -> Result<Chi
             let mut report = Report(theirs);
             // A panic must not unwind into the child's copy of the shim.
             if let Ok(Err(failure)) = catch_unwind(AssertUnwindSafe(|| work(&mut report))) {
-                drop(report.0.write_all(failure.0.as_bytes()));
+                drop(report.0.write_all(failure.to_string().as_bytes()));
             }
             // SAFETY: ends the process without running the shim's destructors.
             unsafe { libc::_exit(FAILURE_CODE) }
@@ -66,17 +66,19 @@ pub fn fork(work: impl FnOnce(&mut Report) -> Result<(), Failure>) -> Result<Chi
 
 impl Child {
     /// Waits for the child's report. A child that has failed is gone when this returns.
-    pub fn succeeded(mut self) -> Result<Pid, Failure> {
+    pub fn succeeded(mut self) -> Result<Pid, LaunchError> {
         let mut bytes = Vec::new();
         let read = self.report.set_read_timeout(Some(REPORT_TIMEOUT)).and_then(|()| self.report.read_to_end(&mut bytes));
         let failure = match (read, bytes.as_slice()) {
             (Ok(_), [SUCCESS]) => return Ok(self.process),
-            (Err(_), _) => format!("the process did not start within {REPORT_TIMEOUT:?}"),
-            (Ok(_), []) => "the process was killed while it started; its memory limit may be too low".to_owned(),
-            (Ok(_), [SUCCESS, message @ ..] | message) => String::from_utf8_lossy(message).into_owned(),
+            (Err(_), _) => LaunchError::ChildTimeout(REPORT_TIMEOUT),
+            (Ok(_), []) => LaunchError::ChildKilled,
+            (Ok(_), [SUCCESS, message @ ..] | message) => {
+                LaunchError::Child { message: String::from_utf8_lossy(message).into_owned() }
+            }
         };
         end(self.process);
-        Err(Failure(failure))
+        Err(failure)
     }
 }
 

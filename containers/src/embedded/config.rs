@@ -14,7 +14,7 @@ pub struct EmbeddedConfig {
     pub image_store: PathBuf,
     /// The name of this agent among those that share the image store.
     pub node_name: String,
-    /// The cgroup above those of all pods, absolute in each hierarchy: `/trireme/node-1`.
+    /// The parent cgroup of all pods, absolute in each hierarchy: `/trireme/node-1`.
     pub cgroup_root: PathBuf,
     /// The command that runs [`super::shim_main`], with the absolute path of its program. The sandbox's directory is appended.
     pub shim_command: Vec<OsString>,

@@ -1,13 +1,36 @@
 //! Resolves the devices of a new container, and refuses those that its pod cannot get.
 
-use std::path::Path;
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 use super::{
-    cdi,
-    edits::{CREATE_CONTAINER, DeviceEdits},
+    cdi::{self, CdiError},
+    edits::{CREATE_CONTAINER, DeviceEdits, HostDeviceError},
     state::{self, SandboxDir, SandboxRecord, ShimRecord},
 };
 use crate::runtime::ContainerConfig;
+
+/// Why a container cannot get its devices.
+#[derive(Debug, thiserror::Error)]
+pub enum DeviceError {
+    #[error(transparent)]
+    HostDevice(#[from] HostDeviceError),
+    #[error(transparent)]
+    Cdi(#[from] CdiError),
+    #[error(transparent)]
+    ReadShimRecord(io::Error),
+    #[error("this pod was started by an earlier version, so its containers cannot get devices; delete the pod")]
+    ShimTooOld,
+    /// `limit` says which hooks the embedded runtime runs.
+    #[error(
+        "a CDI device has the {name} hook {}, and the embedded runtime {limit}; give the pod a RuntimeClass with the handler \
+         runc or crun",
+        .path.display()
+    )]
+    UnsupportedHook { name: String, path: PathBuf, limit: &'static str },
+}
 
 /// Reads the machine's device nodes and CDI specs.
 pub fn resolve(
@@ -15,7 +38,7 @@ pub fn resolve(
     dir: &SandboxDir,
     sandbox: &SandboxRecord,
     container: &ContainerConfig,
-) -> Result<DeviceEdits, String> {
+) -> Result<DeviceEdits, DeviceError> {
     let mut edits = DeviceEdits::default();
     for device in &container.host_devices {
         edits.add_host_device(device)?;
@@ -24,9 +47,9 @@ pub fn resolve(
     if edits.is_empty() {
         return Ok(edits);
     }
-    let shim: Option<ShimRecord> = state::load(&dir.shim_record()).map_err(|error| error.to_string())?;
+    let shim: Option<ShimRecord> = state::load(&dir.shim_record()).map_err(DeviceError::ReadShimRecord)?;
     if shim.is_some_and(|shim| !shim.applies_device_edits) {
-        return Err("this pod was started by an earlier version, so its containers cannot get devices; delete the pod".to_owned());
+        return Err(DeviceError::ShimTooOld);
     }
     if sandbox.handler_program.is_none() {
         check_hooks(&edits, sandbox)?;
@@ -34,7 +57,7 @@ pub fn resolve(
     Ok(edits)
 }
 
-fn check_hooks(edits: &DeviceEdits, sandbox: &SandboxRecord) -> Result<(), String> {
+fn check_hooks(edits: &DeviceEdits, sandbox: &SandboxRecord) -> Result<(), DeviceError> {
     for (name, hook) in &edits.hooks {
         let limit = match sandbox.config.user_namespace {
             _ if name != CREATE_CONTAINER => "runs only createContainer hooks",
@@ -42,10 +65,7 @@ fn check_hooks(edits: &DeviceEdits, sandbox: &SandboxRecord) -> Result<(), Strin
             Some(_) => "runs no hooks with hostUsers: false",
             None => continue,
         };
-        return Err(format!(
-            "a CDI device has the {name} hook {}, and the embedded runtime {limit}; give the pod a RuntimeClass with the handler runc or crun",
-            hook.path.display()
-        ));
+        return Err(DeviceError::UnsupportedHook { name: name.clone(), path: hook.path.clone(), limit });
     }
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use std::{
     fs::{self, Metadata},
+    io,
     os::unix::fs::{FileTypeExt, MetadataExt},
     path::{Path, PathBuf},
 };
@@ -66,23 +67,51 @@ pub struct Hook {
     pub timeout: Option<u32>,
 }
 
+/// Why the device of a plug-in cannot be added to a container.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot add the device {}: {problem}", .path.display())]
+pub struct HostDeviceError {
+    path: PathBuf,
+    problem: DeviceProblem,
+}
+
+/// What is wrong with a device node of the machine, or with the access that is requested to it.
+#[derive(Debug, thiserror::Error)]
+pub enum DeviceProblem {
+    #[error(transparent)]
+    Permissions(#[from] InvalidPermissions),
+    #[error("{}", describe(.0))]
+    Stat(io::Error),
+    #[error("not a device node")]
+    NotADevice,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("invalid permissions {text:?}")]
+pub struct InvalidPermissions {
+    text: String,
+}
+
 impl DeviceEdits {
     pub fn is_empty(&self) -> bool {
         *self == DeviceEdits::default()
     }
 
     /// Adds a device of a plug-in. As in containerd, a directory stands for the devices in it.
-    pub fn add_host_device(&mut self, device: &HostDevice) -> Result<(), String> {
-        let refusal = |cause: &str| format!("cannot add the device {}: {cause}", device.host_path.display());
-        let permissions = parse_permissions(&device.permissions).map_err(|cause| refusal(&cause))?;
+    pub fn add_host_device(&mut self, device: &HostDevice) -> Result<(), HostDeviceError> {
+        self.add_nodes_of(device).map_err(|problem| HostDeviceError { path: device.host_path.clone(), problem })
+    }
+
+    fn add_nodes_of(&mut self, device: &HostDevice) -> Result<(), DeviceProblem> {
+        let permissions = parse_permissions(&device.permissions)?;
         let path = if device.container_path.as_os_str().is_empty() { &device.host_path } else { &device.container_path };
-        let metadata = fs::metadata(&device.host_path).map_err(|error| refusal(&describe(&error)))?;
+        let metadata = fs::metadata(&device.host_path).map_err(DeviceProblem::Stat)?;
         let mut nodes = Vec::from_iter(DeviceNode::like(&metadata, path));
         if metadata.is_dir() {
             nodes = nodes_below(&device.host_path, path);
         }
         if nodes.is_empty() {
-            return Err(refusal("not a device node"));
+            return Err(DeviceProblem::NotADevice);
         }
         self.nodes.extend(nodes.into_iter().map(|node| DeviceNode { permissions: permissions.clone(), ..node }));
         Ok(())
@@ -110,7 +139,7 @@ impl DeviceNode {
     }
 }
 
-/// Copies of the devices in a directory and its subfolders, with their paths below `destination`. Does not follow links.
+/// Copies of the devices in a directory and its subdirectories, with their paths below `destination`. Does not follow links.
 fn nodes_below(dir: &Path, destination: &Path) -> Vec<DeviceNode> {
     let mut nodes = Vec::new();
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
@@ -125,13 +154,13 @@ fn nodes_below(dir: &Path, destination: &Path) -> Vec<DeviceNode> {
 }
 
 /// Empty text stands for all permissions.
-pub fn parse_permissions(text: &str) -> Result<String, String> {
+pub fn parse_permissions(text: &str) -> Result<String, InvalidPermissions> {
     match text {
         "" => Ok("rwm".to_owned()),
         "none" => Ok(String::new()),
         _ if text.chars().all(|letter| "rwm".contains(letter)) => {
             Ok("rwm".chars().filter(|letter| text.contains(*letter)).collect())
         }
-        _ => Err(format!("invalid permissions {text:?}")),
+        _ => Err(InvalidPermissions { text: text.to_owned() }),
     }
 }

@@ -3,10 +3,10 @@
 use nix::unistd::{Gid, Uid, setfsgid, setfsuid};
 use rustix::thread::{CapabilitySets, capabilities, set_capabilities};
 
-use super::failure::{Failure, FailureContext};
+use super::failure::{LaunchContext, LaunchError};
 
 /// Runs `work` so that its new files belong to this user and group. It keeps the privileges of the machine's root.
-pub fn creating_files_as<T>(id: u32, work: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
+pub fn creating_files_as<T>(id: u32, work: impl FnOnce() -> Result<T, LaunchError>) -> Result<T, LaunchError> {
     if id == 0 {
         return work();
     }
@@ -16,7 +16,7 @@ pub fn creating_files_as<T>(id: u32, work: impl FnOnce() -> Result<T, Failure>) 
     result
 }
 
-fn switch_to(id: u32) -> Result<(), Failure> {
+fn switch_to(id: u32) -> Result<(), LaunchError> {
     setfsuid(Uid::from_raw(id));
     setfsgid(Gid::from_raw(id));
     // The change has cleared the capabilities that concern files (capabilities(7)).

@@ -7,28 +7,38 @@ use std::{
 
 /// These are found by their name. No other program of the machine is: a handler `reboot` must not run one.
 const WELL_KNOWN: [&str; 3] = ["crun", "runc", "youki"];
-/// Its pods get the built-in way if runc is not installed, as most manifests mean "the usual runtime" by it.
+/// The shim itself starts the pods of this handler if runc is not installed, as most manifests mean "the usual runtime" by it.
 const USUAL: &str = "runc";
 pub const PROGRAM_DIRS: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("no runtime for {handler:?} is configured; link its binary to {}", .link.display())]
+pub struct UnknownHandler {
+    handler: String,
+    link: PathBuf,
+}
 
 /// Each program or link in this directory is a handler.
 fn dir(data_dir: &Path) -> PathBuf {
     data_dir.join("handlers")
 }
 
-/// `None` for the built-in way.
+/// The program of a handler. `None` if the shim starts the containers itself.
 ///
 /// # Errors
 /// If the node has no such handler.
-pub fn program(data_dir: &Path, handler: &str) -> Result<Option<PathBuf>, String> {
+pub fn program(data_dir: &Path, handler: &str) -> Result<Option<PathBuf>, UnknownHandler> {
     if handler.is_empty() {
         return Ok(None);
     }
     let added = dir(data_dir).join(handler);
-    let installed = PROGRAM_DIRS.split(':').filter(|_| WELL_KNOWN.contains(&handler)).map(|one| Path::new(one).join(handler));
-    let found = std::iter::once(added.clone()).chain(installed).find(|path| !handler.contains('/') && path.is_file());
+    let mut candidates = vec![added.clone()];
+    if WELL_KNOWN.contains(&handler) {
+        candidates.extend(PROGRAM_DIRS.split(':').map(|dir| Path::new(dir).join(handler)));
+    }
+    let found = if handler.contains('/') { None } else { candidates.into_iter().find(|path| path.is_file()) };
     if found.is_none() && handler != USUAL {
-        return Err(format!("no runtime for {handler:?} is configured; link its binary to {}", added.display()));
+        return Err(UnknownHandler { handler: handler.to_owned(), link: added });
     }
     Ok(found)
 }
@@ -48,8 +58,8 @@ mod tests {
     #[test]
     fn only_runtimes_and_added_programs_are_handlers() {
         let data = tempfile::tempdir().unwrap();
-        assert!(program(data.path(), "sh").unwrap_err().starts_with("no runtime for \"sh\" is configured"));
-        assert!(program(data.path(), "/bin/sh").is_err());
+        assert!(program(data.path(), "sh").unwrap_err().to_string().starts_with("no runtime for \"sh\" is configured"));
+        assert!(matches!(program(data.path(), "/bin/sh"), Err(UnknownHandler { .. })));
         let added = data.path().join("handlers/own");
         fs::create_dir(added.parent().unwrap()).unwrap();
         std::os::unix::fs::symlink("/bin/sh", &added).unwrap();

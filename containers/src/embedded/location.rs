@@ -27,5 +27,8 @@ pub fn locate(sandbox: &Sandbox, id: &str) -> Option<(ContainerStatus, Container
 
 fn first_process(sandbox: &Sandbox, id: &str) -> Option<u32> {
     let run: RunRecord = state::load(&sandbox.dir.container(id).run_record()).ok()??;
-    u32::try_from(run.process.filter(|_| run.finished_at.is_none())?).ok()
+    if run.finished_at.is_some() {
+        return None;
+    }
+    u32::try_from(run.process?).ok()
 }

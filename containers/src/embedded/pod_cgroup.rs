@@ -1,4 +1,4 @@
-//! The cgroups above those of containers: one for each pod, one for the burstable and one for the best-effort pods
+//! The cgroups above the containers' cgroups: one for each pod, one for the burstable and one for the best-effort pods
 //! (`pkg/kubelet/cm/qos_container_manager_linux.go`). A container's CPU shares only count against the other containers of its
 //! pod. The shares that are set here count between pods.
 
@@ -24,7 +24,7 @@ const MAX_CPU_SHARES: u64 = 262_144;
 /// Extra memory for an old shim that is in its pod's cgroup. Without it, the containers would have less than their limits.
 const SHIM_MEMORY_BYTES: i64 = 64 << 20;
 
-/// The cgroup of a node's pods: `/trireme/<hash of the data folder>/<node>`. The hash separates the local clusters of one
+/// The cgroup of a node's pods: `/trireme/<hash of the data directory>/<node>`. The hash separates the local clusters of one
 /// machine.
 pub fn cgroup_root(data_dir: &Path, name: &str) -> PathBuf {
     let digest = Sha256::digest(data_dir.as_os_str().as_encoded_bytes());
@@ -45,19 +45,29 @@ pub fn remove_node_cgroup(root: &Path) -> io::Result<()> {
 
 /// Limits the cgroup of all pods of a node. Blocking.
 pub fn set_node_limits(root: &Path, resources: PodResources) -> io::Result<()> {
-    limits(resources).try_for_each(|limit| cgroup::set_limit(root, limit))?;
+    set_limits(root, resources)?;
     // Shares only count among siblings, and the machine's other programs are siblings of the topmost cgroup.
     let shares = Limit::CpuShares(resources.cpu_shares.unwrap_or(0).max(DEFAULT_CPU_SHARES));
-    root.ancestors().skip(1).filter(|above| above.parent().is_some()).try_for_each(|above| cgroup::set_limit(above, shares))
+    for above in root.ancestors().skip(1).filter(|above| above.parent().is_some()) {
+        cgroup::set_limit(above, shares)?;
+    }
+    Ok(())
+}
+
+fn set_limits(path: &Path, resources: PodResources) -> io::Result<()> {
+    for limit in limits(resources) {
+        cgroup::set_limit(path, limit)?;
+    }
+    Ok(())
 }
 
 /// Sets the limits of the pod's cgroup. Blocking.
 pub fn set_pod_limits(record: &SandboxRecord) -> io::Result<()> {
     let Some(pod) = record.cgroup.parent() else { return Ok(()) };
-    limits(with_shim(record, record.config.resources)).try_for_each(|limit| cgroup::set_limit(pod, limit))
+    set_limits(pod, with_shim(record, record.config.resources))
 }
 
-/// Changes the limits of a running pod and its containers. The pod's limits rise before those of the containers and fall after
+/// Changes the limits of a running pod and its containers. The pod's limits rise before the containers' limits and fall after
 /// them. Blocking.
 pub fn resize(record: &SandboxRecord, new: PodResources, containers: &[(String, ContainerResources)]) -> io::Result<()> {
     let Some(pod) = record.cgroup.parent() else { return Ok(()) };
@@ -69,18 +79,23 @@ pub fn resize(record: &SandboxRecord, new: PodResources, containers: &[(String, 
         memory_limit_bytes: if_higher(new.memory_limit_bytes, old.memory_limit_bytes),
     };
     // After a resize that was cut off, a limit may be higher than the record says, and refuse to fall yet. It is set again below.
-    limits(with_shim(record, rising)).for_each(|limit| drop(cgroup::set_limit(pod, limit)));
-    let set_containers = || {
-        containers.iter().try_for_each(|(id, resources)| {
-            let ContainerResources { cpu_shares, cpu_quota_us, memory_limit_bytes, .. } = *resources;
-            limits(PodResources { cpu_shares, cpu_quota_us, memory_limit_bytes })
-                .try_for_each(|limit| cgroup::change_container_limit(&record.cgroup.join(id), limit).map(drop))
-        })
-    };
-    let first_attempt = set_containers();
-    limits(with_shim(record, new)).try_for_each(|limit| cgroup::set_limit(pod, limit))?;
+    for limit in limits(with_shim(record, rising)) {
+        drop(cgroup::set_limit(pod, limit));
+    }
+    let first_attempt = set_container_limits(record, containers);
+    set_limits(pod, with_shim(record, new))?;
     // The pod's limit may also have been lower than the record says.
-    first_attempt.or_else(|_| set_containers())
+    first_attempt.or_else(|_| set_container_limits(record, containers))
+}
+
+fn set_container_limits(record: &SandboxRecord, containers: &[(String, ContainerResources)]) -> io::Result<()> {
+    for (id, resources) in containers {
+        let ContainerResources { cpu_shares, cpu_quota_us, memory_limit_bytes, .. } = *resources;
+        for limit in limits(PodResources { cpu_shares, cpu_quota_us, memory_limit_bytes }) {
+            cgroup::change_container_limit(&record.cgroup.join(id), limit)?;
+        }
+    }
+    Ok(())
 }
 
 fn with_shim(record: &SandboxRecord, resources: PodResources) -> PodResources {

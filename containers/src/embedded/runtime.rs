@@ -166,16 +166,18 @@ impl Runtime for EmbeddedRuntime {
         container: &ContainerConfig,
     ) -> Result<String, RuntimeError> {
         let sandbox = self.sandboxes.get(sandbox_id)?;
-        spec::verify(&container.security, cgroup::filters_devices()).map_err(RuntimeError::Container)?;
+        spec::verify(&container.security, cgroup::filters_devices()).map_err(RuntimeError::container)?;
         if container.security.selinux.is_some() && machine::has_selinux() {
             let message = "the embedded runtime cannot apply seLinuxOptions; run the pod on a node with runtime: cri";
             return Err(RuntimeError::Container(message.to_owned()));
         }
         let security = container.security.clone();
         let confined = blocking(move || app_armor::profile_for(&security).map_err(io::Error::other)).await;
-        let app_armor_profile = confined.map_err(|error| RuntimeError::Container(error.to_string()))?;
+        let app_armor_profile = confined.map_err(RuntimeError::container)?;
         let profile = match container.security.effective_seccomp() {
-            SeccompProfile::Localhost(path) => Some(load_seccomp_profile(path).map_err(RuntimeError::Container)?),
+            SeccompProfile::Localhost(path) => Some(load_seccomp_profile(path).map_err(|error| {
+                RuntimeError::Container(format!("cannot load seccomp profile {:?}: {error}", path.display().to_string()))
+            })?),
             SeccompProfile::RuntimeDefault | SeccompProfile::Unconfined => None,
         };
         let inputs = (self.config.clone(), sandbox.clone(), container.clone());
@@ -183,7 +185,7 @@ impl Runtime for EmbeddedRuntime {
             let (config, sandbox, container) = inputs;
             devices::resolve(&config.data_dir, &sandbox.dir, &sandbox.record, &container).map_err(io::Error::other)
         });
-        let device_edits = resolved.await.map_err(|error| RuntimeError::Container(error.to_string()))?;
+        let device_edits = resolved.await.map_err(RuntimeError::container)?;
         let reference = container.image.clone();
         let id = new_id();
         let user = id.clone();
@@ -443,12 +445,18 @@ async fn container_statuses(sandboxes: Vec<Arc<Sandbox>>) -> Result<Vec<Containe
 }
 
 /// Reads a seccomp profile and checks that this runtime can install it.
-fn load_seccomp_profile(path: &Path) -> Result<Vec<u8>, String> {
-    let loaded = fs::read(path).map_err(|error| error.to_string()).and_then(|text| {
-        seccomp::compile(&seccomp::parse(&text)?)?;
-        Ok(text)
-    });
-    loaded.map_err(|error| format!("cannot load seccomp profile {:?}: {error}", path.display().to_string()))
+fn load_seccomp_profile(path: &Path) -> Result<Vec<u8>, LoadProfileError> {
+    let text = fs::read(path)?;
+    seccomp::compile(&seccomp::parse(&text)?)?;
+    Ok(text)
+}
+
+#[derive(Debug, thiserror::Error)]
+enum LoadProfileError {
+    #[error(transparent)]
+    Read(#[from] io::Error),
+    #[error(transparent)]
+    Invalid(#[from] seccomp::SeccompError),
 }
 
 fn new_id() -> String {

@@ -244,7 +244,9 @@ impl Watcher {
         let record = self.record.clone();
         let clock = self.clock.clone();
         let ended = blocking(move || {
-            record.cgroups().try_for_each(|cgroup| cgroup::kill_all(cgroup))?;
+            for cgroup in record.cgroups() {
+                cgroup::kill_all(cgroup)?;
+            }
             record_unknown_exits(&dir, &*clock)
         });
         if let Err(error) = ended.await {

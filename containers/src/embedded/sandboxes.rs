@@ -86,7 +86,7 @@ impl Sandboxes {
     /// Creates a sandbox. If that fails, removes what was created.
     pub async fn create(&self, id: &str, config: &SandboxConfig) -> Result<(), RuntimeError> {
         let handler_program =
-            handlers::program(&self.config.data_dir, &config.runtime_handler).map_err(RuntimeError::Container)?;
+            handlers::program(&self.config.data_dir, &config.runtime_handler).map_err(RuntimeError::container)?;
         let dir = SandboxDir(self.config.data_dir.join("sandboxes").join(id));
         let parent = config.cgroup_parent.trim_start_matches('/');
         if Path::new(parent).components().any(|component| !matches!(component, Component::Normal(_))) {
@@ -118,11 +118,7 @@ impl Sandboxes {
     /// Writes the sandbox's files, starts its shim and connects its network.
     async fn set_up(&self, dir: &SandboxDir, record: &mut SandboxRecord) -> Result<(), RuntimeError> {
         fs::create_dir_all(dir.containers()).map_err(RuntimeError::io_at("create", &dir.0))?;
-        let written = || {
-            fs::write(dir.hostname(), format!("{}\n", record.config.hostname))?;
-            record.config.dns.iter().try_for_each(|dns| fs::write(dir.resolv_conf(), resolv_conf(dns)))
-        };
-        written().map_err(RuntimeError::io_at("write into", &dir.0))?;
+        write_name_files(dir, record).map_err(RuntimeError::io_at("write into", &dir.0))?;
         save(dir, record).await?;
         let limited = record.clone();
         if let Err(error) = blocking(move || pod_cgroup::set_pod_limits(&limited)).await {
@@ -147,7 +143,10 @@ impl Sandboxes {
             return Ok(());
         }
         // A CNI plugin may have to undo something inside the pod's network namespace, so it is kept until then.
-        let namespace = network_namespace(&sandbox.dir)?.filter(|_| sandbox.is_alive()).and_then(|path| File::open(path).ok());
+        let namespace = match network_namespace(&sandbox.dir)? {
+            Some(path) if sandbox.is_alive() => File::open(path).ok(),
+            _ => None,
+        };
         sandbox::end_processes(&sandbox.dir, &sandbox.record).await.map_err(RuntimeError::io("stop the sandbox"))?;
         let dir = sandbox.dir.clone();
         let clock = self.config.clock.clone();
@@ -318,4 +317,13 @@ fn attachment(record: &SandboxRecord, namespace: Option<PathBuf>) -> Attachment 
         port_mappings: record.config.port_mappings.clone(),
         bandwidth: record.config.bandwidth,
     }
+}
+
+/// Writes the files that the pod's containers mount as `/etc/hostname` and `/etc/resolv.conf`.
+fn write_name_files(dir: &SandboxDir, record: &SandboxRecord) -> std::io::Result<()> {
+    fs::write(dir.hostname(), format!("{}\n", record.config.hostname))?;
+    if let Some(dns) = &record.config.dns {
+        fs::write(dir.resolv_conf(), resolv_conf(dns))?;
+    }
+    Ok(())
 }

@@ -34,7 +34,7 @@ pub struct SandboxRecord {
     pub id: String,
     pub config: SandboxConfig,
     pub created_at: Timestamp,
-    /// The cgroup above those of the containers, absolute in each hierarchy. Its parent is the pod's.
+    /// The parent cgroup of the containers, absolute in each hierarchy. Its parent is the pod's.
     pub cgroup: PathBuf,
     /// Outside the pod's, so that the shim uses nothing of the pod's limits. `None` for a sandbox of Trireme 0.3 or earlier,
     /// whose shim is below `cgroup`.

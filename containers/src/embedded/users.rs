@@ -14,6 +14,19 @@ use crate::{
     runtime::{ContainerSecurity, Mount},
 };
 
+/// Why the user or a group of a container cannot be resolved.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CredentialsError {
+    #[error("unable to find user {name}: no matching entries in passwd file")]
+    UnknownUser { name: String },
+    #[error("unable to find group {name}: no matching entries in group file")]
+    UnknownGroup { name: String },
+    #[error("{number} is not a user or group number")]
+    InvalidId { number: i64 },
+    #[error("container has runAsNonRoot and image will run as root")]
+    RunsAsRoot,
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Credentials {
     pub user: u32,
@@ -54,7 +67,7 @@ impl Accounts {
 
     /// Resolves as the CRI runtimes do: the pod's numbers override the image's names, and the image's group only counts together
     /// with the image's user.
-    pub fn resolve(&self, security: &ContainerSecurity, image_user: &str) -> Result<Credentials, String> {
+    pub fn resolve(&self, security: &ContainerSecurity, image_user: &str) -> Result<Credentials, CredentialsError> {
         let (user_text, group_text) = match security.run_as_user {
             Some(user) => (user.to_string(), None),
             None => match image_user.split_once(':') {
@@ -69,9 +82,12 @@ impl Accounts {
             (None, None) => account.group,
         };
         if security.run_as_non_root && account.number == 0 {
-            return Err("container has runAsNonRoot and image will run as root".to_owned());
+            return Err(CredentialsError::RunsAsRoot);
         }
-        let mut additional_groups = self.groups_of(account.name.as_deref().filter(|_| !security.strict_groups));
+        let mut additional_groups = match &account.name {
+            Some(name) if !security.strict_groups => self.groups_of(name),
+            _ => BTreeSet::new(),
+        };
         for supplemental in &security.supplemental_groups {
             additional_groups.insert(parse_id(*supplemental)?);
         }
@@ -79,7 +95,7 @@ impl Accounts {
         Ok(Credentials { user: account.number, group, additional_groups, home: account.home })
     }
 
-    fn user(&self, text: &str) -> Result<Account, String> {
+    fn user(&self, text: &str) -> Result<Account, CredentialsError> {
         let number = if text.is_empty() { Some(0) } else { text.parse::<u32>().ok() };
         for line in self.passwd.lines() {
             let fields: Vec<&str> = line.split(':').collect();
@@ -92,11 +108,11 @@ impl Accounts {
         }
         match number {
             Some(number) => Ok(Account { number, group: 0, name: None, home: String::new() }),
-            None => Err(format!("unable to find user {text}: no matching entries in passwd file")),
+            None => Err(CredentialsError::UnknownUser { name: text.to_owned() }),
         }
     }
 
-    fn group(&self, text: &str) -> Result<u32, String> {
+    fn group(&self, text: &str) -> Result<u32, CredentialsError> {
         for line in self.group.lines() {
             let mut fields = line.split(':');
             if fields.next() == Some(text)
@@ -105,17 +121,21 @@ impl Accounts {
                 return Ok(number);
             }
         }
-        text.parse().map_err(|_| format!("unable to find group {text}: no matching entries in group file"))
+        text.parse().map_err(|_| CredentialsError::UnknownGroup { name: text.to_owned() })
     }
 
-    fn groups_of(&self, user: Option<&str>) -> BTreeSet<u32> {
-        let Some(user) = user else { return BTreeSet::new() };
-        let member = |line: &str| {
+    fn groups_of(&self, user: &str) -> BTreeSet<u32> {
+        let mut groups = BTreeSet::new();
+        for line in self.group.lines() {
             let fields: Vec<&str> = line.split(':').collect();
-            let [_, _, number, members] = fields.as_slice() else { return None };
-            members.split(',').any(|member| member == user).then(|| number.parse().ok()).flatten()
-        };
-        self.group.lines().filter_map(member).collect()
+            if let [_, _, number, members] = fields.as_slice()
+                && members.split(',').any(|member| member == user)
+                && let Ok(number) = number.parse()
+            {
+                groups.insert(number);
+            }
+        }
+        groups
     }
 }
 
@@ -126,8 +146,8 @@ struct Account {
     home: String,
 }
 
-fn parse_id(number: i64) -> Result<u32, String> {
-    u32::try_from(number).map_err(|_| format!("{number} is not a user or group number"))
+fn parse_id(number: i64) -> Result<u32, CredentialsError> {
+    u32::try_from(number).map_err(|_| CredentialsError::InvalidId { number })
 }
 
 fn read_inside(root: &Root, path: &Path) -> io::Result<String> {
@@ -183,10 +203,12 @@ mod tests {
     #[test]
     fn unknown_names_and_forbidden_root_are_refused() {
         let default = ContainerSecurity::default();
-        assert!(accounts().resolve(&default, "nobody").unwrap_err().contains("no matching entries in passwd file"));
-        assert!(accounts().resolve(&default, "worker:nogroup").unwrap_err().contains("no matching entries in group file"));
+        assert!(accounts().resolve(&default, "nobody").unwrap_err().to_string().contains("no matching entries in passwd file"));
+        assert!(
+            accounts().resolve(&default, "worker:nogroup").unwrap_err().to_string().contains("no matching entries in group file")
+        );
         let non_root = ContainerSecurity { run_as_non_root: true, ..ContainerSecurity::default() };
-        assert!(accounts().resolve(&non_root, "").is_err());
+        assert_eq!(accounts().resolve(&non_root, ""), Err(CredentialsError::RunsAsRoot));
         assert!(accounts().resolve(&non_root, "worker").is_ok());
     }
 }

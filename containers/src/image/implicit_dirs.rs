@@ -79,7 +79,7 @@ pub(super) fn write_top_layer(planned: &BTreeMap<PathBuf, Attributes>, root: &Pa
     Ok(())
 }
 
-/// The layers whose directories overlayfs merges at `path`. In those of `parent_layers`, everything above the path is a real
+/// The layers whose directories overlayfs merges at `path`. In `parent_layers`, everything above the path is a real
 /// directory.
 fn merged_layers(layers: &[Layer], parent_layers: &[usize], path: &Path) -> io::Result<Vec<usize>> {
     let mut merged = Vec::new();

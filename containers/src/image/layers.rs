@@ -32,7 +32,7 @@ impl ImageStore {
         names
     }
 
-    /// The name of the layer that corrects an image's [implicit directories](implicit_folders). No diffID has this name.
+    /// The name of the layer that corrects an image's [implicit directories](implicit_dirs). No diffID has this name.
     pub(super) fn top_layer_name(image_id: &str) -> String {
         format!("t{}", Self::layer_name(image_id))
     }

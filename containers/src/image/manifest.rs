@@ -83,7 +83,7 @@ pub(super) fn choose_for_this_machine(entries: &[Descriptor]) -> Result<&Descrip
     choose(entries, architecture())
 }
 
-/// As containerd's `platforms.Only`: the variant that every processor of the architecture runs, then the architecture's 32-bit
+/// As containerd's `platforms.Only`: the variant that every CPU of the architecture runs, then the architecture's 32-bit
 /// relatives, then an entry without a platform. Among equals, the first.
 fn choose<'a>(entries: &'a [Descriptor], architecture: &str) -> Result<&'a Descriptor, ImageError> {
     let relatives: &[&str] = match architecture {

@@ -26,7 +26,9 @@ impl ImageStore {
         let attach = || {
             // Gives this thread a current directory of its own.
             unshare(CloneFlags::CLONE_FS)?;
-            empty.iter().try_for_each(fs::create_dir_all)?;
+            for dir in &empty {
+                fs::create_dir_all(dir)?;
+            }
             mount_layers(&layers, &[], target, MsFlags::MS_RDONLY | MsFlags::MS_NODEV | MsFlags::MS_NOSUID)
         };
         let mounted = std::thread::scope(|scope| scope.spawn(attach).join());

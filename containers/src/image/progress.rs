@@ -13,7 +13,7 @@ use crate::runtime::PullProgress;
 #[derive(Default)]
 pub(super) struct Progress {
     /// Held by the pull that runs. The others then find its layers.
-    pub turn: tokio::sync::Mutex<()>,
+    pub pull_lock: tokio::sync::Mutex<()>,
     layers: Mutex<Vec<Arc<LayerProgress>>>,
 }
 

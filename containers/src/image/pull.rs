@@ -33,7 +33,7 @@ impl ImageStore {
     /// Pulls an image. Layers that are on disk are not downloaded again. The registry is always asked, as only the registry knows
     /// who may use the image.
     ///
-    /// Tries the credentials in their order, then anonymous access. If all are refused, the error is that of the first.
+    /// Tries the credentials in their order, then anonymous access. If all are refused, returns the first error.
     pub async fn pull(
         &self,
         options: &RegistryOptions,
@@ -42,7 +42,7 @@ impl ImageStore {
     ) -> Result<ImageRecord, ImageError> {
         let reference = ImageReference::parse(reference)?;
         let progress = self.progress_of(&reference);
-        let _turn = progress.turn.lock().await;
+        let _lock = progress.pull_lock.lock().await;
         let pull_in = async |namespace: Option<PathBuf>| {
             let pull = Pull { store: self.clone(), reference: reference.clone(), progress: progress.clone() };
             let options = options.clone();

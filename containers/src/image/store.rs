@@ -79,7 +79,9 @@ impl ImageConfiguration {
     pub fn parse(bytes: &[u8]) -> Result<ImageConfiguration, ImageError> {
         let parsed: ImageConfiguration = trireme_text::go_json::from_slice(bytes)
             .map_err(|error| ImageError::Invalid(format!("failed to parse the image's configuration: {error}")))?;
-        parsed.rootfs.diff_ids.iter().try_for_each(|diff_id| verify_diff_id(diff_id))?;
+        for diff_id in &parsed.rootfs.diff_ids {
+            verify_diff_id(diff_id)?;
+        }
         Ok(parsed)
     }
 

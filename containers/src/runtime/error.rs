@@ -1,6 +1,6 @@
 //! Why a call of the runtime failed.
 
-use std::{io, path::Path, time::Duration};
+use std::{fmt::Display, io, path::Path, time::Duration};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ImageFailure {
@@ -33,6 +33,11 @@ pub enum RuntimeError {
 }
 
 impl RuntimeError {
+    /// A [`RuntimeError::Container`] with the message of `cause`.
+    pub(crate) fn container(cause: impl Display) -> RuntimeError {
+        RuntimeError::Container(cause.to_string())
+    }
+
     /// Adds what failed to an I/O error. `action` follows "failed to".
     pub(crate) fn io(action: impl Into<String>) -> impl FnOnce(io::Error) -> RuntimeError {
         let context = format!("failed to {}", action.into());

@@ -37,7 +37,7 @@ pub fn busybox() -> PathBuf {
     path
 }
 
-/// The shim's program. cargo puts it into the directory above that of the test binaries.
+/// The shim's program. cargo puts it into the parent of the test binaries' directory.
 fn shim() -> PathBuf {
     let test = std::env::current_exe().unwrap();
     let shim = test.parent().and_then(Path::parent).unwrap().join("trireme-shim");

@@ -72,7 +72,7 @@ impl Drop for Namespace {
 pub const ADDRESS_SERVER: &str = "mkdir -p /www/cgi-bin; printf '#!/bin/sh\\necho; echo $REMOTE_ADDR' > /www/cgi-bin/who; \
                               chmod +x /www/cgi-bin/who; exec httpd -f -p 8080 -h /www";
 
-/// Asks [`ADDRESS_SERVER`] for this thread's address. Returns `None` if the server does not answer.
+/// Asks [`ADDRESS_SERVER`] for this thread's address. Returns `None` if the server does not respond.
 pub async fn own_address(address: &str) -> Option<String> {
     let ask = async {
         let mut stream = tokio::net::TcpStream::connect(address).await.ok()?;
@@ -84,7 +84,7 @@ pub async fn own_address(address: &str) -> Option<String> {
     tokio::time::timeout(Duration::from_secs(3), ask).await.ok().flatten()
 }
 
-/// Like [`own_address`], but waits until the server answers.
+/// Like [`own_address`], but waits until the server responds.
 pub async fn wait_for_own_address(address: &str) -> String {
     for _ in 0..50 {
         if let Some(response) = own_address(address).await {

@@ -110,7 +110,7 @@ impl Cgroups {
 
     fn read(&self, cgroup: &Path, file: &str) -> Option<String> {
         let hierarchy = match self {
-            // The name of a file starts with that of its controller.
+            // The name of a file starts with the name of its controller.
             Self::V1(dir) => &dir.join(file.split('.').next()?),
             Self::V2(dir) => dir,
         };

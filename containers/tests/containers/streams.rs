@@ -207,7 +207,7 @@ async fn clients_that_vanish_leave_nothing_behind() {
     let mut wanted = container("main", "sleep 2000");
     wanted.stdin = true;
     let pod = Pod::start(&wanted).await;
-    // The shim closes the connection of the last request only after it has answered.
+    // The shim closes the connection of the last request only after it has responded.
     tokio::time::sleep(Duration::from_millis(500)).await;
     let before = pod.shim_descriptors();
     for options in [ALL, OUTPUT, TERMINAL] {

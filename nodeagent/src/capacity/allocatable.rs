@@ -59,7 +59,7 @@ enum Amount {
 }
 
 impl ResourceAmounts {
-    /// The amounts as numbers. Percentages refer to `whole`. Resources that are not named get those of `unnamed`.
+    /// The amounts as numbers. Percentages refer to `whole`. Resources that are not named are taken from `unnamed`.
     pub fn resolve(&self, whole: Capacity, unnamed: Capacity) -> Capacity {
         let resolve = |amount, field: fn(Capacity) -> u64| match amount {
             Some(Amount::Fixed(amount)) => amount,
@@ -74,31 +74,45 @@ impl ResourceAmounts {
     }
 }
 
-impl FromStr for ResourceAmounts {
-    type Err = String;
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ParseAmountsError {
+    #[error("`{pair}` is not of the form resource=quantity")]
+    NotAPair { pair: String },
+    #[error("unknown resource `{name}`; valid resources are cpu, memory, ephemeral-storage")]
+    UnknownResource { name: String },
+    #[error("`{amount}` is not a percentage from 0% to 100%")]
+    InvalidPercentage { amount: String },
+    #[error("`{amount}` is not an amount such as 4, 500m, 8Gi or 25%")]
+    InvalidQuantity { amount: String },
+    #[error("`{amount}` is negative")]
+    Negative { amount: String },
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl FromStr for ResourceAmounts {
+    type Err = ParseAmountsError;
+
+    fn from_str(text: &str) -> Result<Self, ParseAmountsError> {
         let mut amounts = Self { text: text.to_owned(), ..Self::default() };
         for pair in text.split(',').map(str::trim).filter(|pair| !pair.is_empty()) {
-            let (name, amount) = pair.split_once('=').ok_or_else(|| format!("`{pair}` is not of the form resource=quantity"))?;
+            let (name, amount) = pair.split_once('=').ok_or_else(|| ParseAmountsError::NotAPair { pair: pair.to_owned() })?;
             match name {
                 "cpu" => amounts.cpu_millis = Some(parse_amount(amount, Quantity::millis)?),
                 "memory" => amounts.memory_bytes = Some(parse_amount(amount, Quantity::value)?),
                 "ephemeral-storage" => amounts.ephemeral_storage_bytes = Some(parse_amount(amount, Quantity::value)?),
-                _ => return Err(format!("unknown resource `{name}`; valid resources are cpu, memory, ephemeral-storage")),
+                _ => return Err(ParseAmountsError::UnknownResource { name: name.to_owned() }),
             }
         }
         Ok(amounts)
     }
 }
 
-fn parse_amount(text: &str, unit: fn(Quantity) -> i64) -> Result<Amount, String> {
+fn parse_amount(text: &str, unit: fn(Quantity) -> i64) -> Result<Amount, ParseAmountsError> {
     if let Some(number) = text.strip_suffix('%') {
         let percent = number.parse().ok().filter(|percent| (0.0..=100.0).contains(percent));
-        return percent.map(Amount::Percent).ok_or_else(|| format!("`{text}` is not a percentage from 0% to 100%"));
+        return percent.map(Amount::Percent).ok_or_else(|| ParseAmountsError::InvalidPercentage { amount: text.to_owned() });
     }
-    let quantity = Quantity::parse(text).map_err(|_| format!("`{text}` is not an amount such as 4, 500m, 8Gi or 25%"))?;
-    u64::try_from(unit(quantity)).map(Amount::Fixed).map_err(|_| format!("`{text}` is negative"))
+    let quantity = Quantity::parse(text).map_err(|_| ParseAmountsError::InvalidQuantity { amount: text.to_owned() })?;
+    u64::try_from(unit(quantity)).map(Amount::Fixed).map_err(|_| ParseAmountsError::Negative { amount: text.to_owned() })
 }
 
 impl Serialize for ResourceAmounts {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt, str::FromStr, time::Duration};
 
 use serde::{Serialize, Serializer};
-use trireme_primitives::quantity::{Format, Quantity};
+use trireme_primitives::quantity::{Format, Quantity, QuantityError};
 
 /// A resource that a node can run out of. The names are the kubelet's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,12 +56,28 @@ impl Signal {
     }
 }
 
-impl FromStr for Signal {
-    type Err = String;
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub enum ParseThresholdsError {
+    #[error("`{statement}` is not of the form signal<quantity")]
+    NotAComparison { statement: String },
+    #[error("unknown signal `{name}`; valid signals are {}", SIGNALS.map(Signal::name).join(", "))]
+    UnknownSignal { name: String },
+    #[error("{} has two thresholds", .0.name())]
+    Repeated(Signal),
+    #[error("`{threshold}` is not a percentage from 0% to 100%")]
+    InvalidPercentage { threshold: String },
+    #[error("`{threshold}`: {cause}")]
+    InvalidQuantity { threshold: String, cause: QuantityError },
+    #[error("`{threshold}` is not greater than zero")]
+    NotPositive { threshold: String },
+}
 
-    fn from_str(name: &str) -> Result<Self, String> {
+impl FromStr for Signal {
+    type Err = ParseThresholdsError;
+
+    fn from_str(name: &str) -> Result<Self, ParseThresholdsError> {
         let known = SIGNALS.into_iter().find(|known| known.name() == name);
-        known.ok_or_else(|| format!("unknown signal `{name}`; valid signals are {}", SIGNALS.map(Signal::name).join(", ")))
+        known.ok_or_else(|| ParseThresholdsError::UnknownSignal { name: name.to_owned() })
     }
 }
 
@@ -117,7 +133,7 @@ pub struct Availability {
 
 /// At most one threshold for each signal, in the notation of the kubelet's `--eviction-hard`:
 /// `nodefs.available<10%,memory.available<100Mi`. A signal that is not named, or has 0% or 100%, has no threshold. The defaults
-/// are those of the kubelet, except that `pid.available` has a threshold of 5%.
+/// match the kubelet's, except that `pid.available` has a threshold of 5%.
 #[derive(Clone, Debug, PartialEq)]
 pub struct EvictionThresholds(Vec<(Signal, Threshold)>);
 
@@ -163,16 +179,17 @@ impl EvictionThresholds {
 }
 
 impl FromStr for EvictionThresholds {
-    type Err = String;
+    type Err = ParseThresholdsError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, ParseThresholdsError> {
         let mut thresholds: Vec<(Signal, Threshold)> = Vec::new();
         for statement in text.split(',').map(str::trim).filter(|statement| !statement.is_empty()) {
-            let (name, least) =
-                statement.split_once('<').ok_or_else(|| format!("`{statement}` is not of the form signal<quantity"))?;
+            let (name, least) = statement
+                .split_once('<')
+                .ok_or_else(|| ParseThresholdsError::NotAComparison { statement: statement.to_owned() })?;
             let signal: Signal = name.trim().parse()?;
             if thresholds.iter().any(|(other, _)| *other == signal) {
-                return Err(format!("{} has two thresholds", signal.name()));
+                return Err(ParseThresholdsError::Repeated(signal));
             }
             thresholds.extend(parse_threshold(least.trim())?.map(|least| (signal, least)));
         }
@@ -181,14 +198,19 @@ impl FromStr for EvictionThresholds {
 }
 
 /// Returns `None` for 0% and 100%, which mean "no threshold" to the kubelet.
-fn parse_threshold(text: &str) -> Result<Option<Threshold>, String> {
+fn parse_threshold(text: &str) -> Result<Option<Threshold>, ParseThresholdsError> {
     if let Some(number) = text.strip_suffix('%') {
         let percent = number.parse::<f64>().ok().filter(|percent| (0.0..=100.0).contains(percent));
-        let percent = percent.ok_or_else(|| format!("`{text}` is not a percentage from 0% to 100%"))?;
+        let percent = percent.ok_or_else(|| ParseThresholdsError::InvalidPercentage { threshold: text.to_owned() })?;
         return Ok((percent > 0.0 && percent < 100.0).then_some(Threshold::Percent(percent)));
     }
-    let quantity = Quantity::parse(text).map_err(|error| format!("`{text}`: {error}"))?;
-    if quantity.sign() > 0 { Ok(Some(Threshold::Amount(quantity))) } else { Err(format!("`{text}` is not greater than zero")) }
+    let quantity =
+        Quantity::parse(text).map_err(|cause| ParseThresholdsError::InvalidQuantity { threshold: text.to_owned(), cause })?;
+    if quantity.sign() > 0 {
+        Ok(Some(Threshold::Amount(quantity)))
+    } else {
+        Err(ParseThresholdsError::NotPositive { threshold: text.to_owned() })
+    }
 }
 
 impl fmt::Display for EvictionThresholds {
@@ -253,7 +275,7 @@ mod tests {
             ("nodefs.available<-1Gi", "`-1Gi` is not greater than zero"),
             ("nodefs.available<0", "`0` is not greater than zero"),
         ] {
-            let refused = text.parse::<EvictionThresholds>().expect_err(text);
+            let refused = text.parse::<EvictionThresholds>().expect_err(text).to_string();
             assert!(refused.contains(reason), "{refused}");
         }
     }

@@ -44,11 +44,14 @@ pub struct Want {
 pub fn wants(pod: &Pod, plugins: &DevicePlugins) -> Vec<Want> {
     let known = plugins.resources.borrow();
     let mut wants = Vec::new();
-    for slot in model::all_slots(pod).iter().filter(|_| !known.is_empty()) {
-        let limits = slot.container.resources.iter().flat_map(|resources| resources.limits.iter().flatten());
+    if known.is_empty() {
+        return wants;
+    }
+    for declared in &model::all_containers(pod) {
+        let limits = declared.container.resources.iter().flat_map(|resources| resources.limits.iter().flatten());
         for (resource, amount) in limits.filter(|(name, _)| known.contains_key(*name) && !model::is_claimed_resource(pod, name)) {
             let count = model::to_units(&amount.0).and_then(|count| usize::try_from(count).ok()).unwrap_or(0);
-            wants.push(Want { container: slot.name().to_owned(), resource: resource.clone(), count });
+            wants.push(Want { container: declared.name().to_owned(), resource: resource.clone(), count });
         }
     }
     wants.retain(|want| want.count > 0);
@@ -58,14 +61,15 @@ pub fn wants(pod: &Pod, plugins: &DevicePlugins) -> Vec<Want> {
 /// What a container can get.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Candidates {
-    /// Those of the pod's init containers that have ended by then. They are taken first, as the scheduler counts on that.
+    /// The devices of the pod's init containers that have ended by then. They are taken first, as the scheduler counts on that.
     reusable: BTreeSet<String>,
     free: BTreeSet<String>,
 }
 
 fn candidates(pod: &Pod, resource: &str, healthy: BTreeSet<String>, records: &BTreeMap<String, PodDevices>) -> Candidates {
-    let slots = model::all_slots(pod);
-    let ends_early = |container: &str| slots.iter().any(|slot| slot.name() == container && slot.role == Role::Init);
+    let all_declared = model::all_containers(pod);
+    let ends_early =
+        |container: &str| all_declared.iter().any(|declared| declared.name() == container && declared.role == Role::Init);
     let mut found = Candidates { reusable: BTreeSet::new(), free: healthy.clone() };
     let mut kept = BTreeSet::new();
     for (uid, record) in records {

@@ -107,7 +107,7 @@ impl ClaimDrivers {
     /// Never returns.
     pub async fn wipe_slices_of_absent_drivers(&self) {
         sleep(WIPE_DELAY).await;
-        // When each driver that may have slices last answered. Those of an earlier process have had their time.
+        // When each driver that may have slices last responded. Drivers known from an earlier process have had their time.
         let mut last_seen: BTreeMap<String, Option<Instant>> = loop {
             match self.drivers_with_slices().await {
                 Ok(names) => break names.into_iter().map(|name| (name, None)).collect(),

@@ -55,7 +55,7 @@ impl ContainerDevices {
         Self(own.filter_map(|allocation| allocation.edits.clone()).chain([of_claims]).collect())
     }
 
-    /// The container's own variables and mounts win, and then those of the first plug-in.
+    /// The container's own variables and mounts have priority. Among plug-ins, the first one wins.
     pub fn apply(self, config: &mut ContainerConfig) {
         for edits in self.0 {
             let variables: BTreeSet<String> = config.environment.iter().map(|(name, _)| name.clone()).collect();

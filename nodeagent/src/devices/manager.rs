@@ -74,7 +74,7 @@ impl Devices {
     /// # Errors
     /// With the name of the claim or of the driver. What is prepared until then stays so.
     pub async fn prepare_claims(self: &Arc<Self>, pod: &Arc<Pod>) -> Result<(), DriverError> {
-        // A pod that has all its claims gets a new sandbox also while no master answers.
+        // A pod that has all its claims gets a new sandbox even when no master responds.
         let known = self.records.of_pod(model::uid(pod)).unwrap_or_default().claims;
         let is_known = |name: &str| known.iter().any(|claim| claim.name == name);
         let is_complete = PodResourceClaims::of(pod).names().all(|entry| entry.name().is_some_and(is_known));

@@ -109,7 +109,9 @@ impl DevicePlugins {
         let forget_absent = async {
             sleep(RESTART_GRACE).await;
             self.change(|all| {
-                all.values_mut().filter(|resource| resource.connection == 0).for_each(|absent| absent.capacity = 0)
+                for absent in all.values_mut().filter(|resource| resource.connection == 0) {
+                    absent.capacity = 0;
+                }
             });
             Ok(())
         };

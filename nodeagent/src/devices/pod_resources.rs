@@ -35,7 +35,7 @@ pub async fn serve(data_dir: &Path, devices: Arc<Devices>, ledger: Arc<Ledger>) 
     socket::serve(&data_dir.join(POD_RESOURCES).join(AGENT_SOCKET), MapRequest::new(service, as_version_1)).await
 }
 
-/// The kubelet also serves `v1alpha1`. It has one call, whose messages are those of `v1` with fewer fields.
+/// The kubelet also serves `v1alpha1`. It has one call, whose messages are the `v1` messages with fewer fields.
 fn as_version_1(mut request: http::Request<Incoming>) -> http::Request<Incoming> {
     if request.uri().path() == "/v1alpha1.PodResourcesLister/List" {
         *request.uri_mut() = Uri::from_static("/v1.PodResourcesLister/List");
@@ -51,12 +51,12 @@ struct Lister {
 impl Lister {
     fn pod(&self, pod: &Pod) -> PodResources {
         let record = self.devices.records.of_pod(model::uid(pod)).unwrap_or_default();
-        let slots = model::all_slots(pod);
-        let lasting = slots.iter().filter(|slot| matches!(slot.role, Role::Sidecar | Role::Regular));
+        let all_declared = model::all_containers(pod);
+        let lasting = all_declared.iter().filter(|declared| matches!(declared.role, Role::Sidecar | Role::Regular));
         PodResources {
             name: pod.name_any(),
             namespace: pod.namespace().unwrap_or_default(),
-            containers: lasting.map(|slot| self.container(pod, &slot.container, &record)).collect(),
+            containers: lasting.map(|declared| self.container(pod, &declared.container, &record)).collect(),
         }
     }
 

@@ -29,11 +29,11 @@ pub struct Allocation {
     pub container: String,
     pub resource: String,
     pub ids: BTreeSet<String>,
-    /// `None` until the plug-in has answered.
+    /// `None` until the plug-in has responded.
     pub edits: Option<ContainerEdits>,
     /// Whether the plug-in wants a call before each start of the container.
     pub needs_pre_start: bool,
-    /// Whether the plug-in has answered this process. What it has prepared may not survive a restart of the machine.
+    /// Whether the plug-in has responded to this process. What it has prepared may not survive a restart of the machine.
     #[serde(skip)]
     pub is_current: bool,
 }
@@ -55,7 +55,7 @@ pub struct PreparedClaim {
     pub name: String,
     pub uid: String,
     pub driver: String,
-    /// `None` until the driver has answered.
+    /// `None` until the driver has responded.
     pub devices: Option<Vec<ClaimedDevice>>,
     /// As in [`Allocation`].
     #[serde(skip)]

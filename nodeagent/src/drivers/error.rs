@@ -27,7 +27,7 @@ pub enum DriverError {
 }
 
 impl DriverError {
-    /// Whether nothing must be undone. The codes are those of `isFinalError` in `pkg/volume/csi/csi_client.go`.
+    /// Whether nothing must be undone. The codes come from `isFinalError` in `pkg/volume/csi/csi_client.go`.
     pub fn is_final(&self) -> bool {
         match self {
             Self::Refused(_) | Self::AttachLimit(_) => true,
@@ -78,7 +78,7 @@ pub async fn response_of<T>(
         // tonic and the driver know the deadline too, and each has its own words for it.
         _ => Status::deadline_exceeded(format!("no response within {} s", timeout.as_secs())),
     };
-    // tonic calls a connection that breaks `Unknown`, as if the driver had answered. Only a local error has a source.
+    // tonic calls a connection that breaks `Unknown`, as if the driver had responded. Only a local error has a source.
     let code = if std::error::Error::source(&status).is_some() { Code::Unavailable } else { status.code() };
     Err(DriverError::Call { driver: driver.to_owned(), call, code, message: shortened(status.message()) })
 }

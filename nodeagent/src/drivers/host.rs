@@ -57,7 +57,7 @@ impl DriverHost {
     /// Like [`Self::secret`], for drivers that take text.
     ///
     /// # Errors
-    /// Also if an entry is not text.
+    /// If the Secret cannot be read, or an entry is not text.
     pub async fn secret_texts(&self, reference: Option<&SecretReference>) -> Result<BTreeMap<String, String>, DriverError> {
         let as_text = |(key, bytes)| match String::from_utf8(bytes) {
             Ok(text) => Ok((key, text)),

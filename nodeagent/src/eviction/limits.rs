@@ -22,15 +22,16 @@ impl StorageLimits {
         let parse = |text: &str| Quantity::parse(text).ok().filter(|limit| limit.sign() > 0);
         let limit = |container: &Container| parse(resources::limit(container, "ephemeral-storage")?);
         let spec = model::spec(pod);
-        let slots = model::all_slots(pod);
+        let all_declared = model::all_containers(pod);
         let volumes = spec.volumes.iter().flatten();
         let volumes: HashMap<_, _> = volumes
             .filter_map(|volume| Some((volume.name.clone(), parse(&volume.empty_dir.as_ref()?.size_limit.as_ref()?.0)?)))
             .collect();
-        let containers = slots.iter().filter_map(|slot| Some((slot.name().to_owned(), limit(&slot.container)?))).collect();
-        // As in the kubelet, a container without a limit adds nothing to that of the pod.
+        let containers =
+            all_declared.iter().filter_map(|declared| Some((declared.name().to_owned(), limit(&declared.container)?))).collect();
+        // As in the kubelet, a container without a limit adds nothing to the pod's limit.
         let total = resources::peak_sum(pod, |container| Some(limit(container).map_or(0, Quantity::value)));
-        let first = slots.iter().find_map(|slot| limit(&slot.container));
+        let first = all_declared.iter().find_map(|declared| limit(&declared.container));
         let pod = first.zip(total).map(|(first, total)| Quantity::from_units(total, first.format()));
         (pod.is_some() || !volumes.is_empty()).then_some(Self { volumes, containers, pod })
     }

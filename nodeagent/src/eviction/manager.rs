@@ -30,7 +30,7 @@ use crate::{
     context::AgentContext,
     housekeeping::images,
     log::dirs::dir_name,
-    pod::{ledger::Ending, model},
+    pod::{ledger::KillRequest, model},
     stats::{
         sample::{Detail, Sample},
         storage::{Disk, Disks},
@@ -65,8 +65,8 @@ impl<'a> Manager<'a> {
         let pressure = async {
             loop {
                 sleep(agent.config.status_check_interval).await;
-                while let Some((pod, ending)) = self.next_eviction().await {
-                    evict(agent, &pod, ending).await;
+                while let Some((pod, kill_request)) = self.next_eviction().await {
+                    evict(agent, &pod, kill_request).await;
                     // A pod that does not stop is still active, and would be chosen again at once.
                     sleep(CLEANUP_POLL_INTERVAL).await;
                 }
@@ -91,7 +91,7 @@ impl<'a> Manager<'a> {
     }
 
     /// Frees what can be freed without an eviction. Chooses a pod if that is not enough.
-    async fn next_eviction(&mut self) -> Option<(Arc<Pod>, Ending)> {
+    async fn next_eviction(&mut self) -> Option<(Arc<Pod>, KillRequest)> {
         let agent = self.agent;
         let mut shortages = self.observe().await;
         let mut has_reclaimed = false;
@@ -109,7 +109,7 @@ impl<'a> Manager<'a> {
                     Urgency::Soft => agent.config.eviction.max_pod_grace_period,
                 };
                 agent.counters.count_eviction(shortage.signal.name());
-                return Some((chosen.pod, Ending { reason: REASON, disruption: Some(message.clone()), message, max_grace }));
+                return Some((chosen.pod, KillRequest { reason: REASON, disruption: Some(message.clone()), message, max_grace }));
             }
         }
         None
@@ -197,20 +197,26 @@ async fn disk_candidate(agent: &AgentContext, pod: Arc<Pod>, signal: Signal, dis
 }
 
 async fn enforce_limits(agent: &AgentContext, pod: &Pod) {
-    let Some(limits) = StorageLimits::of(pod).filter(|_| !model::is_critical(pod)) else { return };
+    if model::is_critical(pod) {
+        return;
+    }
+    let Some(limits) = StorageLimits::of(pod) else { return };
     if let Some(message) = agent.storage.ephemeral(&model::identity(pod)).await.and_then(|used| limits.violation(&used)) {
         agent.counters.count_eviction("ephemeralpodfs.limit");
         // The pod itself is at fault, so this is no disruption: a Job counts it as a failure.
-        evict(agent, pod, Ending { reason: REASON, message, max_grace: SHORT_GRACE_PERIOD, disruption: None }).await;
+        evict(agent, pod, KillRequest { reason: REASON, message, max_grace: SHORT_GRACE_PERIOD, disruption: None }).await;
     }
 }
 
 /// Ends the pod and waits until its resources are free. Otherwise the next pod would go for the same shortage.
-async fn evict(agent: &AgentContext, pod: &Pod, ending: Ending) {
+async fn evict(agent: &AgentContext, pod: &Pod, kill_request: KillRequest) {
     let identity = model::identity(pod);
-    tracing::warn!(pod = model::display(&identity), reason = ending.message, "evicting a pod");
-    agent.recorder.pod(pod, EventKind::Warning, REASON, ending.message.clone());
-    if timeout(ending.max_grace.saturating_add(CLEANUP_TIMEOUT), agent.ledger.end(&identity.uid, ending)).await.is_err() {
+    tracing::warn!(pod = model::display(&identity), reason = kill_request.message, "evicting a pod");
+    agent.recorder.pod(pod, EventKind::Warning, REASON, kill_request.message.clone());
+    if timeout(kill_request.max_grace.saturating_add(CLEANUP_TIMEOUT), agent.ledger.end(&identity.uid, kill_request))
+        .await
+        .is_err()
+    {
         return;
     }
     let has_volumes =
@@ -243,5 +249,6 @@ fn remove_files(agent: &AgentContext, pod: &PodIdentity) -> io::Result<()> {
     let (Some(logs), Some(data_dir)) = (&agent.logs, &agent.config.data_dir) else { return Ok(()) };
     logs.remove_pod(&dir_name(pod))?;
     let dir = volume::pod_directory(data_dir, &pod.uid);
-    [volume::HOSTS_FILE, volume::TERMINATION_LOGS].iter().try_for_each(|name| remove_tree(&dir.join(name)))
+    remove_tree(&dir.join(volume::HOSTS_FILE))?;
+    remove_tree(&dir.join(volume::TERMINATION_LOGS))
 }

@@ -19,7 +19,7 @@ pub struct Candidate {
     pub containers: BTreeMap<String, u64>,
 }
 
-/// Pods above their requests go first. Then those of lower priority, then those further above their requests.
+/// Pods above their requests go first. Then pods with a lower priority, then pods that are further above their requests.
 pub fn choose(mut candidates: Vec<Candidate>, shortage: Shortage, machine: Machine) -> Option<Candidate> {
     // On a shared machine other programs are the likely cause. So a pod only goes if that alone ends the shortage.
     let least = if machine == Machine::Shared { shortage.threshold } else { 1 };
@@ -41,9 +41,9 @@ pub fn message(candidate: &Candidate, shortage: Shortage) -> String {
     let threshold = quantity(shortage.threshold);
     let available = quantity(shortage.available);
     let mut text = format!("The node was low on resource: {resource}. Threshold quantity: {threshold}, available: {available}. ");
-    for slot in model::all_slots(&candidate.pod) {
-        let name = slot.name();
-        let request = resources::request(&slot.container, resource).unwrap_or("0");
+    for declared in model::all_containers(&candidate.pod) {
+        let name = declared.name();
+        let request = resources::request(&declared.container, resource).unwrap_or("0");
         let used = quantity(candidate.containers.get(name).copied().unwrap_or(0));
         if Some(used.value()) > to_units(request) {
             text += &format!("Container {name} was using {used}, request is {request}, has larger consumption of {resource}. ");

@@ -55,7 +55,7 @@ async fn remove_unused(agent: &AgentContext, wanted_bytes: u64) -> Result<u64, R
 async fn needed_ids(agent: &AgentContext) -> Result<HashSet<String>, RuntimeError> {
     let mut names = HashSet::new();
     for pod in agent.ledger.active() {
-        names.extend(model::all_slots(&pod).iter().filter_map(|slot| slot.container.image.clone()));
+        names.extend(model::all_containers(&pod).iter().filter_map(|declared| declared.container.image.clone()));
         names.extend(model::spec(&pod).volumes.iter().flatten().filter_map(|volume| volume.image.as_ref()?.reference.clone()));
     }
     let mut ids = HashSet::new();

@@ -78,7 +78,7 @@ impl PulledImages {
         self.save().await;
     }
 
-    /// Notes which images are unused now. Returns those of them that have all their names from this agent.
+    /// Notes which images are unused now. Returns the unused images whose names all come from this agent.
     pub fn own_among(&self, unused: &[Image], now: Timestamp) -> Vec<UnusedImage> {
         let unused: HashMap<&String, &Image> = unused.iter().map(|image| (&image.id, image)).collect();
         let since = |time| now.duration_since(time).try_into().unwrap_or_default();

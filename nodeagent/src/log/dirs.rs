@@ -49,9 +49,14 @@ impl LogDirs {
         path.strip_prefix(VAR_LOG).map_or_else(|_| path.to_owned(), |rest| self.public.join(rest))
     }
 
+    fn create_public_dirs(&self) -> io::Result<()> {
+        fs::create_dir_all(self.public.join("pods"))?;
+        fs::create_dir_all(self.public.join("containers"))
+    }
+
     /// Creates the directories, and shows the logs of containers that an earlier agent has started.
     pub fn restore(&self, containers: &[ContainerStatus]) {
-        warn_on_failure(["pods", "containers"].iter().try_for_each(|name| fs::create_dir_all(self.public.join(name))));
+        warn_on_failure(self.create_public_dirs());
         for container in containers {
             self.add_pod(&container.pod);
             self.add_container(&container.pod, &container.name, container.attempt, &container.id);
@@ -107,7 +112,12 @@ impl LogDirs {
             }
         }
         let dirs = [&self.public, &self.own].map(|root| root.join("pods").join(dir));
-        dirs.iter().filter(|dir| dir.symlink_metadata().is_ok()).try_for_each(|dir| remove_tree(dir))
+        for dir in &dirs {
+            if dir.symlink_metadata().is_ok() {
+                remove_tree(dir)?;
+            }
+        }
+        Ok(())
     }
 
     /// Removes the logs of all pods of this node.

@@ -4,6 +4,13 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::line::{self, Completeness, Stream};
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid value {value:?} for {name}")]
+pub struct InvalidLogOption {
+    name: String,
+    value: String,
+}
+
 /// The query of `/containerLogs/…`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogOptions {
@@ -20,11 +27,11 @@ impl LogOptions {
     /// Parses the pairs of a query.
     ///
     /// # Errors
-    /// A message that names the parameter.
-    pub fn parse<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>, now: Timestamp) -> Result<Self, String> {
+    /// If a known parameter has an invalid value. Unknown parameters are ignored.
+    pub fn parse<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>, now: Timestamp) -> Result<Self, InvalidLogOption> {
         let mut options = Self::default();
         for (name, value) in pairs {
-            let invalid = || format!("invalid value {value:?} for {name}");
+            let invalid = || InvalidLogOption { name: name.to_owned(), value: value.to_owned() };
             match name {
                 "follow" => options.follow = parse_bool(value).ok_or_else(invalid)?,
                 "previous" => options.previous = parse_bool(value).ok_or_else(invalid)?,
@@ -70,7 +77,7 @@ pub struct Filter {
     left_bytes: Option<u64>,
     /// Without `follow`, what the container writes during the request must not add to the last lines.
     left_lines: Option<u64>,
-    /// That of the last line that was shown. Only the first part of a long line gets a time.
+    /// Whether the last line that was shown is complete. Only the first part of a long line gets a time.
     completeness: Completeness,
 }
 
@@ -81,7 +88,7 @@ impl Filter {
             timestamps: options.timestamps,
             stream: options.stream,
             left_bytes: options.limit_bytes,
-            left_lines: options.tail_lines.filter(|_| !options.follow),
+            left_lines: if options.follow { None } else { options.tail_lines },
             completeness: Completeness::Full,
         }
     }
@@ -93,7 +100,10 @@ impl Filter {
 
     /// Appends the text to show for a line, which has no newline.
     pub fn render(&mut self, line: &[u8], shown: &mut Vec<u8>) {
-        let Some(line) = line::parse(line).filter(|_| !self.is_exhausted()) else { return };
+        if self.is_exhausted() {
+            return;
+        }
+        let Some(line) = line::parse(line) else { return };
         self.left_lines = self.left_lines.map(|lines| lines - 1);
         let is_filtered_out =
             self.since.is_some_and(|since| line.time < since) || self.stream.is_some_and(|stream| stream != line.stream);
@@ -163,7 +173,8 @@ mod tests {
         for pair in
             [("follow", "maybe"), ("tailLines", "x"), ("sinceTime", "yesterday"), ("stream", "both"), ("limitBytes", "-1")]
         {
-            assert!(LogOptions::parse([pair], Timestamp::UNIX_EPOCH).is_err(), "{pair:?}");
+            let expected = InvalidLogOption { name: pair.0.to_owned(), value: pair.1.to_owned() };
+            assert_eq!(LogOptions::parse([pair], Timestamp::UNIX_EPOCH), Err(expected));
         }
         assert_eq!(LogOptions::parse([("tailLines", "-1")], Timestamp::UNIX_EPOCH).unwrap().tail_lines, None);
     }

@@ -6,7 +6,15 @@ use std::{
 };
 
 use jiff::Timestamp;
-use trireme_containers::runtime::{ContainerState, ContainerStatus, Runtime};
+use trireme_containers::runtime::{ContainerState, ContainerStatus, Runtime, RuntimeError};
+
+#[derive(Debug, thiserror::Error)]
+enum RotationError {
+    #[error(transparent)]
+    Disk(#[from] io::Error),
+    #[error(transparent)]
+    Reopen(RuntimeError),
+}
 
 /// Rotates the logs of running containers that are larger than `max_bytes`. Keeps `max_files` files of each log.
 pub async fn rotate(runtime: &dyn Runtime, containers: &[ContainerStatus], max_bytes: u64, max_files: usize, now: Timestamp) {
@@ -16,21 +24,26 @@ pub async fn rotate(runtime: &dyn Runtime, containers: &[ContainerStatus], max_b
             continue;
         }
         if let Err(error) = rotate_one(runtime, container, max_files, now).await {
-            tracing::warn!(log = %container.log_path.display(), error, "failed to rotate a log; retrying later");
+            tracing::warn!(log = %container.log_path.display(), error = error.to_string(), "failed to rotate a log; retrying later");
         }
     }
 }
 
-async fn rotate_one(runtime: &dyn Runtime, container: &ContainerStatus, max_files: usize, now: Timestamp) -> Result<(), String> {
+async fn rotate_one(
+    runtime: &dyn Runtime,
+    container: &ContainerStatus,
+    max_files: usize,
+    now: Timestamp,
+) -> Result<(), RotationError> {
     let path = &container.log_path;
     // The current file and the next one count as well.
-    remove_oldest(path, max_files.saturating_sub(2)).map_err(|error| error.to_string())?;
+    remove_oldest(path, max_files.saturating_sub(2))?;
     let rotated = rotated_name(path, now);
-    fs::rename(path, &rotated).map_err(|error| error.to_string())?;
+    fs::rename(path, &rotated)?;
     if let Err(error) = runtime.reopen_log(&container.id).await {
         // The container still writes to the old file, so readers must find it under the old name.
-        fs::rename(&rotated, path).map_err(|error| error.to_string())?;
-        return Err(error.to_string());
+        fs::rename(&rotated, path)?;
+        return Err(RotationError::Reopen(error));
     }
     Ok(())
 }
@@ -62,7 +75,10 @@ pub fn rotated_files(path: &Path) -> io::Result<Vec<PathBuf>> {
 fn remove_oldest(path: &Path, keep: usize) -> io::Result<()> {
     let files = rotated_files(path)?;
     let surplus = files.len().saturating_sub(keep);
-    files[..surplus].iter().try_for_each(fs::remove_file)
+    for file in &files[..surplus] {
+        fs::remove_file(file)?;
+    }
+    Ok(())
 }
 
 /// Removes all log files of a container instance.

@@ -131,7 +131,7 @@ pub fn same_conditions(left: &[NodeCondition], right: &[NodeCondition]) -> bool 
     left.iter().all(|(kind, state)| right.get(kind) == Some(state))
 }
 
-/// The well-known labels and those of the configuration.
+/// The well-known labels and the configured labels.
 pub fn labels(config: &NodeAgentConfig) -> BTreeMap<String, String> {
     let mut labels = config.labels.clone();
     let architecture = machine::architecture();

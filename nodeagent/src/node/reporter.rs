@@ -69,7 +69,10 @@ async fn watch_node(agent: &AgentContext, changed: &Notify) {
     let config = &agent.config;
     let own = ListParams::default().fields(&format!("metadata.name={}", config.name));
     let updates = follow::<PartialObjectMeta<Node>>(Api::all(agent.client.clone()), own, Retry::new(&config.name, config.seed));
-    updates.for_each(|_| async { changed.notify_one() }).await;
+    let mut updates = std::pin::pin!(updates);
+    while updates.next().await.is_some() {
+        changed.notify_one();
+    }
 }
 
 /// Renews the node's Lease at regular intervals. Runs separately, so that nothing slow can delay a heartbeat. Notifies `changed`
@@ -251,7 +254,7 @@ impl Reporter {
         let mut patch = json!({ "status": status });
         let (drivers, version) = self.driver_status();
         drivers.write_to(&mut patch["status"]);
-        // Addresses would be merged by their type, which those of both IP versions share.
+        // Addresses would be merged by their type, which is the same for IPv4 and IPv6.
         if let Some(addresses) = patch["status"].get_mut("addresses").and_then(|addresses| addresses.as_array_mut()) {
             addresses.push(json!({ "$patch": "replace" }));
         }

@@ -10,7 +10,7 @@ use trireme_controlloop::EventKind;
 
 use crate::{
     context::AgentContext,
-    pod::{ledger::Ending, model},
+    pod::{ledger::KillRequest, model},
 };
 
 const MESSAGE: &str = "Pod was terminated in response to imminent node shutdown.";
@@ -53,8 +53,9 @@ async fn stop_all_pods(agent: &AgentContext) {
 }
 
 async fn stop_pods(agent: &AgentContext, pods: &[Arc<Pod>], max_grace: Duration) {
-    let ending = Ending { reason: "Terminated", message: MESSAGE.to_owned(), max_grace, disruption: Some(MESSAGE.to_owned()) };
-    let stopping = pods.iter().map(|pod| agent.ledger.end(model::uid(pod), ending.clone()));
+    let kill_request =
+        KillRequest { reason: "Terminated", message: MESSAGE.to_owned(), max_grace, disruption: Some(MESSAGE.to_owned()) };
+    let stopping = pods.iter().map(|pod| agent.ledger.end(model::uid(pod), kill_request.clone()));
     if timeout(max_grace, join_all(stopping)).await.is_err() {
         tracing::info!("some pods have used their whole grace period");
     }

@@ -100,7 +100,7 @@ impl NodeView {
     }
 
     /// The resources that do not suffice for `demand` next to the `others`.
-    pub fn shortages(&self, demand: &Demand, others: &[&Demand]) -> Vec<Shortage> {
+    pub fn shortages(&self, demand: &PodRequests, others: &[&PodRequests]) -> Vec<Shortage> {
         let shortage = |(resource, &requested): (&String, &i64)| {
             // An extended resource that the node does not have may be one of the cluster, which a scheduler manages.
             let capacity = self.allocatable.get(resource).copied().or((!is_extended(resource)).then_some(0))?;
@@ -115,14 +115,14 @@ impl NodeView {
 
 /// What a pod takes from its node.
 #[derive(Debug, PartialEq)]
-pub struct Demand {
+pub struct PodRequests {
     /// All are more than zero.
     requests: Amounts,
     /// Sorted.
     ports: Vec<HostPort>,
 }
 
-impl Demand {
+impl PodRequests {
     pub fn new(pod: &Pod) -> Self {
         let spec = model::spec(pod);
         let requests = pod_requests(&spec).into_iter().map(|(name, quantity)| (amount(&name, quantity), name));
@@ -138,13 +138,13 @@ impl Demand {
     }
 
     /// The refusal if one of the `others` has a host port of this pod.
-    pub fn port_conflict(&self, others: &[&Demand]) -> Option<PodFailure> {
+    pub fn port_conflict(&self, others: &[&PodRequests]) -> Option<PodFailure> {
         let is_taken = others.iter().any(|other| self.covers_a_port_of(other) || other.covers_a_port_of(self));
         is_taken.then(|| failed_predicate("NodePorts", "node(s) didn't have free ports for the requested pod ports"))
     }
 
     /// Whether this pod has a port of the other one, on the same address or on all.
-    fn covers_a_port_of(&self, other: &Demand) -> bool {
+    fn covers_a_port_of(&self, other: &PodRequests) -> bool {
         let has = |port: &HostPort| self.ports.binary_search(port).is_ok();
         !self.ports.is_empty()
             && other.ports.iter().any(|port| has(port) || has(&HostPort { address: "0.0.0.0".to_owned(), ..port.clone() }))

@@ -7,7 +7,7 @@ use k8s_openapi::{
 use trireme_containers::runtime::SandboxState;
 
 use crate::pod::{
-    model::{Role, Slot, host_network, init_slots, regular_slots},
+    model::{DeclaredContainer, Role, host_network, init_containers, regular_containers},
     plan::{PodView, is_initialized, must_restart_all},
     restart_rules::can_restart_all,
     tracked::TrackedPod,
@@ -64,17 +64,18 @@ impl Conditions<'_> {
         if phase == "Succeeded" {
             return PodCondition { reason: Some("PodCompleted".to_owned()), ..condition("Initialized", true) };
         }
-        let anything_ran = regular_slots(self.view.pod).iter().any(|slot| self.view.observed.latest(slot.name()).is_some());
+        let anything_ran =
+            regular_containers(self.view.pod).iter().any(|declared| self.view.observed.latest(declared.name()).is_some());
         let is_stopping = anything_ran && self.view.tracked.termination.is_some();
         if init.is_empty() || is_initialized(self.view) || is_stopping || self.was_initialized() {
             return condition("Initialized", true);
         }
-        let slots = init_slots(self.view.pod);
-        let is_done = |(slot, status): &(&Slot<'_>, &ContainerStatus)| match slot.role {
+        let all_declared = init_containers(self.view.pod);
+        let is_done = |(declared, status): &(&DeclaredContainer<'_>, &ContainerStatus)| match declared.role {
             Role::Sidecar => status.started == Some(true),
             Role::Init | Role::Regular | Role::Ephemeral => status.ready,
         };
-        let incomplete = slots.iter().zip(init).filter(|container| !is_done(container));
+        let incomplete = all_declared.iter().zip(init).filter(|container| !is_done(container));
         let names: Vec<&str> = incomplete.map(|(_, status)| status.name.as_str()).collect();
         PodCondition {
             reason: Some("ContainersNotInitialized".to_owned()),
@@ -94,8 +95,9 @@ impl Conditions<'_> {
             "Failed" => return because("PodFailed", None),
             _ => {}
         }
-        let slots = init_slots(self.view.pod);
-        let sidecars = slots.iter().zip(init).filter(|(slot, _)| slot.role == Role::Sidecar).map(|(_, status)| status);
+        let all_declared = init_containers(self.view.pod);
+        let sidecars =
+            all_declared.iter().zip(init).filter(|(declared, _)| declared.role == Role::Sidecar).map(|(_, status)| status);
         let unready: Vec<&str> =
             sidecars.chain(regular).filter(|status| !status.ready).map(|status| status.name.as_str()).collect();
         if unready.is_empty() {

@@ -7,9 +7,12 @@ use k8s_openapi::api::core::v1::Pod;
 
 /// How long the pod may take to stop. At least one second, as in the kubelet.
 pub fn grace_period(pod: &Pod) -> Duration {
-    let of_deletion = pod.metadata.deletion_grace_period_seconds.filter(|_| pod.metadata.deletion_timestamp.is_some());
-    let of_spec = pod.spec.as_ref().and_then(|spec| spec.termination_grace_period_seconds).unwrap_or(30);
-    at_least_one_second(of_deletion.unwrap_or(of_spec))
+    let deletion_seconds = match pod.metadata.deletion_timestamp {
+        Some(_) => pod.metadata.deletion_grace_period_seconds,
+        None => None,
+    };
+    let spec_seconds = pod.spec.as_ref().and_then(|spec| spec.termination_grace_period_seconds).unwrap_or(30);
+    at_least_one_second(deletion_seconds.unwrap_or(spec_seconds))
 }
 
 /// Converts a number of seconds to a duration of at least one second.

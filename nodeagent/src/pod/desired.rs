@@ -13,28 +13,29 @@ pub const SELF_FENCED: &str = "SelfFenced";
 pub struct DesiredPod {
     pub pod: Arc<Pod>,
     pub presence: Presence,
-    pub ending: Option<Box<Ending>>,
+    /// Set if the node has decided to kill the pod.
+    pub kill_request: Option<Box<KillRequest>>,
 }
 
 impl DesiredPod {
-    /// A pod that is new to this agent. If an earlier agent has begun to end it, that continues.
+    /// A pod that is new to this agent. If an earlier agent has begun to kill it, that continues.
     pub fn new(pod: Arc<Pod>) -> Self {
-        Self { ending: Ending::in_status(&pod).map(Box::new), pod, presence: Presence::Present }
+        Self { kill_request: KillRequest::in_status(&pod).map(Box::new), pod, presence: Presence::Present }
     }
 
     pub fn must_stop(&self) -> bool {
-        self.presence == Presence::Gone || self.ending.is_some() || self.pod.metadata.deletion_timestamp.is_some()
+        self.presence == Presence::Gone || self.kill_request.is_some() || self.pod.metadata.deletion_timestamp.is_some()
     }
 
     pub fn grace_period(&self) -> Duration {
-        let limit = self.ending.as_ref().map_or(Duration::MAX, |ending| ending.max_grace);
+        let limit = self.kill_request.as_ref().map_or(Duration::MAX, |kill_request| kill_request.max_grace);
         deadline::grace_period(&self.pod).min(limit).max(Duration::from_secs(1))
     }
 }
 
-/// Why and how the node ends a pod that the API still wants.
+/// The node's own decision to kill a pod that the API still wants: an eviction, a preemption, a shutdown or self-fencing.
 #[derive(Clone, Debug)]
-pub struct Ending {
+pub struct KillRequest {
     pub reason: &'static str,
     pub message: String,
     /// Limits the pod's own grace period.
@@ -43,7 +44,7 @@ pub struct Ending {
     pub disruption: Option<String>,
 }
 
-impl Ending {
+impl KillRequest {
     fn in_status(pod: &Pod) -> Option<Self> {
         let status = pod.status.as_ref()?;
         let reason = ["Evicted", "Preempting", "Terminated", SELF_FENCED]

@@ -9,10 +9,27 @@ use crate::{
     capacity::allocatable::Capacity,
     go_text::quote,
     pod::{
-        model::{all_slots, spec},
+        model::{all_containers, spec},
         resources,
     },
 };
+
+/// Why a `fieldRef` or a `resourceFieldRef` has no value. The messages are the kubelet's.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DownwardApiError {
+    #[error("invalid path {path:?}")]
+    InvalidPath { path: String },
+    #[error("fieldPath {path:?} does not support subscript")]
+    UnsupportedSubscript { path: String },
+    #[error("unsupported fieldPath: {path}")]
+    UnsupportedField { path: String },
+    #[error("container {name} not found")]
+    ContainerNotFound { name: String },
+    #[error("resourceFieldRef: container name must be specified")]
+    ContainerNameMissing,
+    #[error("unsupported container resource : {resource}")]
+    UnsupportedResource { resource: String },
+}
 
 /// The values behind the fields: the pod, the node's capacity, and the addresses of both.
 #[derive(Clone, Copy, Debug)]
@@ -27,16 +44,16 @@ impl DownwardApi<'_> {
     /// Resolves a `fieldRef`.
     ///
     /// # Errors
-    /// A message, if the field is not available.
-    pub fn field(&self, path: &str) -> Result<String, String> {
+    /// If the field is not available.
+    pub fn field(&self, path: &str) -> Result<String, DownwardApiError> {
         let metadata = &self.pod.metadata;
         let spec = spec(self.pod);
         if let Some((map, key)) = path.split_once("['") {
-            let key = key.strip_suffix("']").ok_or_else(|| format!("invalid path {path:?}"))?;
+            let key = key.strip_suffix("']").ok_or_else(|| DownwardApiError::InvalidPath { path: path.to_owned() })?;
             return match map {
                 "metadata.labels" => Ok(entry(&metadata.labels, key)),
                 "metadata.annotations" => Ok(entry(&metadata.annotations, key)),
-                _ => Err(format!("fieldPath {path:?} does not support subscript")),
+                _ => Err(DownwardApiError::UnsupportedSubscript { path: path.to_owned() }),
             };
         }
         let text = match path {
@@ -51,7 +68,7 @@ impl DownwardApi<'_> {
             "status.hostIPs" => Some(self.host_ips.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(",")),
             "status.podIP" => self.pod_ips.first().cloned(),
             "status.podIPs" => Some(self.pod_ips.join(",")),
-            _ => return Err(format!("unsupported fieldPath: {path}")),
+            _ => return Err(DownwardApiError::UnsupportedField { path: path.to_owned() }),
         };
         Ok(text.unwrap_or_default())
     }
@@ -59,18 +76,18 @@ impl DownwardApi<'_> {
     /// Resolves a `resourceFieldRef`. `own` is the container whose environment refers to it. Volumes have none.
     ///
     /// # Errors
-    /// A message, if the container or the resource is not available.
-    pub fn resource(&self, selector: &ResourceFieldSelector, own: Option<&Container>) -> Result<String, String> {
-        let slots = all_slots(self.pod);
+    /// If the container or the resource is not available.
+    pub fn resource(&self, selector: &ResourceFieldSelector, own: Option<&Container>) -> Result<String, DownwardApiError> {
+        let all_declared = all_containers(self.pod);
         let container = match selector.container_name.as_deref().filter(|name| !name.is_empty()) {
-            Some(name) => slots
+            Some(name) => all_declared
                 .iter()
-                .find(|slot| slot.name() == name)
-                .map(|slot| &*slot.container)
-                .ok_or_else(|| format!("container {name} not found"))?,
-            None => own.ok_or("resourceFieldRef: container name must be specified")?,
+                .find(|declared| declared.name() == name)
+                .map(|declared| &*declared.container)
+                .ok_or_else(|| DownwardApiError::ContainerNotFound { name: name.to_owned() })?,
+            None => own.ok_or(DownwardApiError::ContainerNameMissing)?,
         };
-        let unsupported = || format!("unsupported container resource : {}", selector.resource);
+        let unsupported = || DownwardApiError::UnsupportedResource { resource: selector.resource.clone() };
         let (list, resource) = selector.resource.split_once('.').ok_or_else(unsupported)?;
         let whole_node = match resource {
             "cpu" => i128::from(self.capacity.cpu_millis) * 1_000_000,
@@ -80,9 +97,12 @@ impl DownwardApi<'_> {
             _ => return Err(unsupported()),
         };
         let spec = spec(self.pod);
-        let of_pod = spec.resources.as_ref().and_then(|resources| resources.limits.as_ref()?.get(resource));
-        let of_pod = of_pod.filter(|_| matches!(resource, "cpu" | "memory")).map(|limit| limit.0.as_str());
-        let mut limits = [resources::limit(container, resource), of_pod].into_iter().flatten().filter_map(to_nanos);
+        let pod_limit = match resource {
+            "cpu" | "memory" => spec.resources.as_ref().and_then(|resources| resources.limits.as_ref()?.get(resource)),
+            _ => None,
+        };
+        let pod_limit = pod_limit.map(|limit| limit.0.as_str());
+        let mut limits = [resources::limit(container, resource), pod_limit].into_iter().flatten().filter_map(to_nanos);
         let amount = match list {
             "limits" => limits.find(|limit| *limit > 0).unwrap_or(whole_node),
             "requests" => resources::request(container, resource).and_then(to_nanos).unwrap_or(0),
@@ -141,7 +161,8 @@ mod tests {
                 ("status.podIPs", Ok("10.0.0.7,fd00::7")),
                 ("status.phase", Err("unsupported fieldPath: status.phase")),
             ] {
-                assert_eq!(downward.field(path), expected.map(String::from).map_err(String::from), "{path}");
+                let value = downward.field(path).map_err(|error| error.to_string());
+                assert_eq!(value, expected.map(String::from).map_err(String::from), "{path}");
             }
         });
     }

@@ -3,6 +3,12 @@
 
 use std::collections::BTreeSet;
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("missing value for {}", .names.join(", "))]
+pub struct MissingVariables {
+    names: Vec<String>,
+}
+
 /// Expands the references in `text`.
 pub fn expand<'a>(text: &str, mut lookup: impl FnMut(&str) -> Option<&'a str>) -> String {
     let mut expanded = String::with_capacity(text.len());
@@ -33,7 +39,7 @@ pub fn expand<'a>(text: &str, mut lookup: impl FnMut(&str) -> Option<&'a str>) -
 ///
 /// # Errors
 /// If a variable is unknown or empty: the container would get another directory, or the whole volume.
-pub fn expand_completely<'a>(text: &str, lookup: impl Fn(&str) -> Option<&'a str>) -> Result<String, String> {
+pub fn expand_completely<'a>(text: &str, lookup: impl Fn(&str) -> Option<&'a str>) -> Result<String, MissingVariables> {
     let mut missing = BTreeSet::new();
     let expanded = expand(text, |name| {
         let value = lookup(name).filter(|value| !value.is_empty());
@@ -42,7 +48,7 @@ pub fn expand_completely<'a>(text: &str, lookup: impl Fn(&str) -> Option<&'a str
         }
         value
     });
-    if missing.is_empty() { Ok(expanded) } else { Err(format!("missing value for {}", Vec::from_iter(missing).join(", "))) }
+    if missing.is_empty() { Ok(expanded) } else { Err(MissingVariables { names: Vec::from_iter(missing) }) }
 }
 
 #[cfg(test)]
@@ -75,6 +81,6 @@ mod tests {
             assert_eq!(expand(text, lookup), expected, "{text}");
         }
         assert_eq!(expand_completely("$(NESTED)/$$(B)", lookup).as_deref(), Ok("$(A)/$(B)"));
-        assert_eq!(expand_completely("$(Z)/$(EMPTY)/$(A)", lookup).unwrap_err(), "missing value for EMPTY, Z");
+        assert_eq!(expand_completely("$(Z)/$(EMPTY)/$(A)", lookup).unwrap_err().to_string(), "missing value for EMPTY, Z");
     }
 }

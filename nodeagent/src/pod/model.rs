@@ -51,12 +51,12 @@ pub enum Role {
 
 /// A container in the pod's spec. The runtime may have several instances of it.
 #[derive(Clone, Debug)]
-pub struct Slot<'a> {
+pub struct DeclaredContainer<'a> {
     pub role: Role,
     pub container: Cow<'a, Container>,
 }
 
-impl Slot<'_> {
+impl DeclaredContainer<'_> {
     pub fn name(&self) -> &str {
         &self.container.name
     }
@@ -79,7 +79,7 @@ impl Slot<'_> {
     }
 }
 
-/// A copy to keep for long. Lists of the original have spare capacity for several large elements, and those of a clone have none.
+/// A copy to keep for long. The original's lists have spare capacity for several large elements, and a clone's lists have none.
 pub fn compact<T: Clone>(object: &T) -> Arc<T> {
     Arc::new(object.clone())
 }
@@ -89,48 +89,49 @@ pub fn restart_policy(pod: &Pod) -> RestartPolicy {
 }
 
 /// The init containers and sidecars, in order.
-pub fn init_slots(pod: &Pod) -> Vec<Slot<'_>> {
+pub fn init_containers(pod: &Pod) -> Vec<DeclaredContainer<'_>> {
     let containers = pod.spec.as_ref().and_then(|spec| spec.init_containers.as_deref()).unwrap_or_default();
     let role = |container: &Container| match container.restart_policy.as_deref() {
         Some("Always") => Role::Sidecar,
         _ => Role::Init,
     };
-    containers.iter().map(|container| Slot { role: role(container), container: Cow::Borrowed(container) }).collect()
+    containers.iter().map(|container| DeclaredContainer { role: role(container), container: Cow::Borrowed(container) }).collect()
 }
 
-pub fn regular_slots(pod: &Pod) -> Vec<Slot<'_>> {
+pub fn regular_containers(pod: &Pod) -> Vec<DeclaredContainer<'_>> {
     let containers = pod.spec.as_ref().map(|spec| spec.containers.as_slice()).unwrap_or_default();
-    containers.iter().map(|container| Slot { role: Role::Regular, container: Cow::Borrowed(container) }).collect()
+    containers.iter().map(|container| DeclaredContainer { role: Role::Regular, container: Cow::Borrowed(container) }).collect()
 }
 
-pub fn ephemeral_slots(pod: &Pod) -> Vec<Slot<'_>> {
-    let slot = |container| Slot { role: Role::Ephemeral, container: Cow::Owned(ephemeral::to_container(container)) };
-    ephemeral_containers(pod).iter().map(slot).collect()
+pub fn ephemeral_containers(pod: &Pod) -> Vec<DeclaredContainer<'_>> {
+    let declared =
+        |container| DeclaredContainer { role: Role::Ephemeral, container: Cow::Owned(ephemeral::to_container(container)) };
+    ephemeral_specs(pod).iter().map(declared).collect()
 }
 
 /// All containers: the init containers first, the ephemeral ones last.
-pub fn all_slots(pod: &Pod) -> Vec<Slot<'_>> {
-    let mut slots = init_slots(pod);
-    slots.extend(regular_slots(pod));
-    slots.extend(ephemeral_slots(pod));
-    slots
+pub fn all_containers(pod: &Pod) -> Vec<DeclaredContainer<'_>> {
+    let mut all_declared = init_containers(pod);
+    all_declared.extend(regular_containers(pod));
+    all_declared.extend(ephemeral_containers(pod));
+    all_declared
 }
 
 /// The TCP ports that the containers declare.
 pub fn tcp_ports(pod: &Pod) -> Vec<u16> {
-    let slots = all_slots(pod);
-    let ports = slots.iter().flat_map(|slot| slot.container.ports.iter().flatten());
+    let all_declared = all_containers(pod);
+    let ports = all_declared.iter().flat_map(|declared| declared.container.ports.iter().flatten());
     let ports = ports.filter(|port| port.protocol.as_deref().is_none_or(|protocol| protocol == "TCP"));
     ports.filter_map(|port| u16::try_from(port.container_port).ok()).collect()
 }
 
 /// The container whose processes an ephemeral container sees.
 pub fn target_container<'a>(pod: &'a Pod, ephemeral: &str) -> Option<&'a str> {
-    let container = ephemeral_containers(pod).iter().find(|container| container.name == ephemeral)?;
+    let container = ephemeral_specs(pod).iter().find(|container| container.name == ephemeral)?;
     container.target_container_name.as_deref().filter(|name| !name.is_empty())
 }
 
-fn ephemeral_containers(pod: &Pod) -> &[EphemeralContainer] {
+fn ephemeral_specs(pod: &Pod) -> &[EphemeralContainer] {
     pod.spec.as_ref().and_then(|spec| spec.ephemeral_containers.as_deref()).unwrap_or_default()
 }
 
@@ -153,9 +154,9 @@ pub fn spec(pod: &Pod) -> Cow<'_, PodSpec> {
 
 /// Whether a container mounts the volume, or has it as a device.
 pub fn uses_volume(pod: &Pod, volume: &str) -> bool {
-    all_slots(pod).iter().any(|slot| {
-        slot.container.volume_mounts.iter().flatten().any(|mount| mount.name == volume)
-            || slot.container.volume_devices.iter().flatten().any(|device| device.name == volume)
+    all_containers(pod).iter().any(|declared| {
+        declared.container.volume_mounts.iter().flatten().any(|mount| mount.name == volume)
+            || declared.container.volume_devices.iter().flatten().any(|device| device.name == volume)
     })
 }
 

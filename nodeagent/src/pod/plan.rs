@@ -9,7 +9,10 @@ use trireme_containers::runtime::{ContainerState, ContainerStatus, SandboxState}
 
 use crate::pod::{
     deadline,
-    model::{RestartPolicy, Role, Slot, all_slots, container_statuses, ephemeral_slots, init_slots, regular_slots},
+    model::{
+        DeclaredContainer, RestartPolicy, Role, all_containers, container_statuses, ephemeral_containers, init_containers,
+        regular_containers,
+    },
     observed::ObservedPod,
     restart_rules,
     tracked::{PodFailure, TrackedPod},
@@ -33,6 +36,7 @@ pub enum PodAction {
     StopSandbox {
         id: String,
     },
+    /// Unlike in Kubernetes' kubelet, the volumes are not mounted yet. [`PodAction::StartContainer`] mounts them.
     RunSandbox {
         attempt: u32,
     },
@@ -107,13 +111,14 @@ pub fn terminal_phase(view: PodView<'_>) -> Option<TerminalPhase> {
         _ if must_restart_all(view) => return None,
         _ => {}
     }
-    let final_exit_code = |slot: &Slot<'_>| final_exit_code(view, slot);
-    let failed_init =
-        init_slots(pod).iter().any(|slot| slot.role == Role::Init && final_exit_code(slot).is_some_and(|code| code != 0));
+    let final_exit_code = |declared: &DeclaredContainer<'_>| final_exit_code(view, declared);
+    let failed_init = init_containers(pod)
+        .iter()
+        .any(|declared| declared.role == Role::Init && final_exit_code(declared).is_some_and(|code| code != 0));
     if failed_init {
         return Some(TerminalPhase::Failed);
     }
-    let codes: Option<Vec<i32>> = regular_slots(pod).iter().map(final_exit_code).collect();
+    let codes: Option<Vec<i32>> = regular_containers(pod).iter().map(final_exit_code).collect();
     let codes = codes.filter(|codes| !codes.is_empty())?;
     Some(if codes.iter().all(|code| *code == 0) { TerminalPhase::Succeeded } else { TerminalPhase::Failed })
 }
@@ -124,66 +129,67 @@ pub fn must_restart_all(view: PodView<'_>) -> bool {
 }
 
 /// The exit code of a container that has ended and does not run again.
-fn final_exit_code(view: PodView<'_>, slot: &Slot<'_>) -> Option<i32> {
-    let Some(latest) = view.observed.latest(slot.name()) else { return lost_exit_code(view.pod, slot) };
+fn final_exit_code(view: PodView<'_>, declared: &DeclaredContainer<'_>) -> Option<i32> {
+    let Some(latest) = view.observed.latest(declared.name()) else { return lost_exit_code(view.pod, declared) };
     match latest.state {
-        ContainerState::Exited => (!restarts(view, slot, latest)).then_some(latest.exit_code),
-        ContainerState::Unknown => (!restarts_after(view.pod, slot, LOST_EXIT_CODE)).then_some(LOST_EXIT_CODE),
+        ContainerState::Exited => (!restarts(view, declared, latest)).then_some(latest.exit_code),
+        ContainerState::Unknown => (!restarts_after(view.pod, declared, LOST_EXIT_CODE)).then_some(LOST_EXIT_CODE),
         ContainerState::Created | ContainerState::Running => None,
     }
 }
 
 /// Whether an instance that has exited gets a successor.
-pub fn restarts(view: PodView<'_>, slot: &Slot<'_>, container: &ContainerStatus) -> bool {
+pub fn restarts(view: PodView<'_>, declared: &DeclaredContainer<'_>, container: &ContainerStatus) -> bool {
     let was_stopped = view.tracked.allocation.restarting.contains(&container.id);
-    restarts_after(view.pod, slot, container.exit_code)
-        || was_stopped && (slot.restart_policy(view.pod) != RestartPolicy::Never || has_old_image(view, slot, container))
+    restarts_after(view.pod, declared, container.exit_code)
+        || was_stopped && (declared.restart_policy(view.pod) != RestartPolicy::Never || has_old_image(view, declared, container))
 }
 
 /// Whether the container's rules, or else its policy, restart it after this exit code.
-fn restarts_after(pod: &Pod, slot: &Slot<'_>, exit_code: i32) -> bool {
-    let has_done_its_work = slot.role == Role::Init && exit_code == 0;
-    let has_rule = restart_rules::action(&slot.container, exit_code).is_some();
-    slot.restart_policy(pod).restarts(exit_code) || has_rule && !has_done_its_work
+fn restarts_after(pod: &Pod, declared: &DeclaredContainer<'_>, exit_code: i32) -> bool {
+    let has_done_its_work = declared.role == Role::Init && exit_code == 0;
+    let has_rule = restart_rules::action(&declared.container, exit_code).is_some();
+    declared.restart_policy(pod).restarts(exit_code) || has_rule && !has_done_its_work
 }
 
 /// Whether the image in the spec has changed since the instance was started.
-fn has_old_image(view: PodView<'_>, slot: &Slot<'_>, container: &ContainerStatus) -> bool {
-    let started_with = view.tracked.containers.get(slot.name()).and_then(|tracked| tracked.images.get(&container.id));
+fn has_old_image(view: PodView<'_>, declared: &DeclaredContainer<'_>, container: &ContainerStatus) -> bool {
+    let started_with = view.tracked.containers.get(declared.name()).and_then(|tracked| tracked.images.get(&container.id));
     // The runtime knows the image of an instance that an earlier agent has started.
     let started_with = started_with.or(Some(&container.image).filter(|image| !image.is_empty()));
-    started_with.is_some_and(|image| Some(image) != slot.container.image.as_ref())
+    started_with.is_some_and(|image| Some(image) != declared.container.image.as_ref())
 }
 
 /// The exit code of a container that only the pod's status knows, if its restart policy forbids a second run.
-pub fn lost_exit_code(pod: &Pod, slot: &Slot<'_>) -> Option<i32> {
+pub fn lost_exit_code(pod: &Pod, declared: &DeclaredContainer<'_>) -> Option<i32> {
     // The API's status may not know yet that the container was removed for a restart.
-    if slot.role != Role::Ephemeral && restart_rules::can_restart_all(pod) {
+    if declared.role != Role::Ephemeral && restart_rules::can_restart_all(pod) {
         return None;
     }
-    let state = container_statuses(pod.status.as_ref()).find(|status| status.name == slot.name())?.state.as_ref()?;
+    let state = container_statuses(pod.status.as_ref()).find(|status| status.name == declared.name())?.state.as_ref()?;
     let code = state.terminated.as_ref().map(|ended| ended.exit_code).or(state.running.as_ref().map(|_| LOST_EXIT_CODE))?;
-    (!restarts_after(pod, slot, code)).then_some(code)
+    (!restarts_after(pod, declared, code)).then_some(code)
 }
 
 /// Whether the init containers are done. This is also true if a regular container was created in this sandbox.
 pub fn is_initialized(view: PodView<'_>) -> bool {
     let Some(sandbox) = view.observed.sandboxes.first() else { return false };
-    let init = init_slots(view.pod);
-    let all_done = init.iter().all(|slot| match view.observed.latest_in(&sandbox.id, slot.name()) {
+    let init = init_containers(view.pod);
+    let all_done = init.iter().all(|declared| match view.observed.latest_in(&sandbox.id, declared.name()) {
         None => false,
-        Some(container) => match slot.role {
-            Role::Sidecar => container.state == ContainerState::Running && is_started(view, slot, container),
-            _ => container.state == ContainerState::Exited && container.exit_code == 0 && !restarts(view, slot, container),
+        Some(container) => match declared.role {
+            Role::Sidecar => container.state == ContainerState::Running && is_started(view, declared, container),
+            _ => container.state == ContainerState::Exited && container.exit_code == 0 && !restarts(view, declared, container),
         },
     });
-    all_done || regular_slots(view.pod).iter().any(|slot| view.observed.latest_in(&sandbox.id, slot.name()).is_some())
+    all_done
+        || regular_containers(view.pod).iter().any(|declared| view.observed.latest_in(&sandbox.id, declared.name()).is_some())
 }
 
 /// Whether a container runs and its startup probe, if any, has succeeded.
-pub fn is_started(view: PodView<'_>, slot: &Slot<'_>, container: &ContainerStatus) -> bool {
+pub fn is_started(view: PodView<'_>, declared: &DeclaredContainer<'_>, container: &ContainerStatus) -> bool {
     container.state == ContainerState::Running
-        && (slot.container.startup_probe.is_none()
+        && (declared.container.startup_probe.is_none()
             || view.tracked.probe_results.get(&container.id).and_then(|results| results.started) == Some(true))
 }
 
@@ -218,33 +224,33 @@ impl Planner<'_> {
             return;
         };
         // They may help to find out why an init container does not end.
-        for slot in &ephemeral_slots(view.pod) {
-            self.start_ephemeral(slot);
+        for declared in &ephemeral_containers(view.pod) {
+            self.start_ephemeral(declared);
         }
         if is_initialized(view) {
-            for slot in init_slots(view.pod).iter().filter(|slot| slot.role == Role::Sidecar) {
-                self.keep_running(slot, &sandbox.id);
+            for declared in init_containers(view.pod).iter().filter(|declared| declared.role == Role::Sidecar) {
+                self.keep_running(declared, &sandbox.id);
             }
-            for slot in &regular_slots(view.pod) {
-                self.keep_running(slot, &sandbox.id);
+            for declared in &regular_containers(view.pod) {
+                self.keep_running(declared, &sandbox.id);
             }
             return;
         }
-        for slot in &init_slots(view.pod) {
-            let done = match view.observed.latest_in(&sandbox.id, slot.name()) {
-                Some(container) if container.state == ContainerState::Exited && slot.role == Role::Init => {
-                    container.exit_code == 0 && !restarts(view, slot, container)
+        for declared in &init_containers(view.pod) {
+            let done = match view.observed.latest_in(&sandbox.id, declared.name()) {
+                Some(container) if container.state == ContainerState::Exited && declared.role == Role::Init => {
+                    container.exit_code == 0 && !restarts(view, declared, container)
                 }
-                Some(container) => slot.role == Role::Sidecar && is_started(view, slot, container),
+                Some(container) => declared.role == Role::Sidecar && is_started(view, declared, container),
                 None => false,
             };
-            self.keep_running(slot, &sandbox.id);
+            self.keep_running(declared, &sandbox.id);
             if !done {
                 return;
             }
         }
-        for slot in &regular_slots(view.pod) {
-            self.keep_running(slot, &sandbox.id);
+        for declared in &regular_containers(view.pod) {
+            self.keep_running(declared, &sandbox.id);
         }
     }
 
@@ -252,11 +258,11 @@ impl Planner<'_> {
     fn replace_sandbox(&mut self) {
         let view = self.view;
         let was_running = !view.observed.containers.is_empty();
-        let can_restart = |slot: &Slot<'_>| {
-            let has_rules = slot.container.restart_policy_rules.iter().flatten().next().is_some();
-            slot.role != Role::Sidecar && (has_rules || slot.restart_policy(view.pod) != RestartPolicy::Never)
+        let can_restart = |declared: &DeclaredContainer<'_>| {
+            let has_rules = declared.container.restart_policy_rules.iter().flatten().next().is_some();
+            declared.role != Role::Sidecar && (has_rules || declared.restart_policy(view.pod) != RestartPolicy::Never)
         };
-        let stays_down = was_running && !all_slots(view.pod).iter().any(can_restart);
+        let stays_down = was_running && !all_containers(view.pod).iter().any(can_restart);
         for sandbox in &view.observed.sandboxes {
             let alive = view.observed.running().any(|container| container.sandbox_id == sandbox.id);
             // The new sandbox needs the host ports of the old one, and perhaps its address.
@@ -272,48 +278,48 @@ impl Planner<'_> {
     }
 
     /// Starts the container if it should run and does not, and kills it if it runs and should not.
-    fn keep_running(&mut self, slot: &Slot<'_>, sandbox: &str) {
+    fn keep_running(&mut self, declared: &DeclaredContainer<'_>, sandbox: &str) {
         let view = self.view;
-        let name = slot.name();
+        let name = declared.name();
         let latest = view.observed.latest(name);
         let here = latest.filter(|container| container.sandbox_id == sandbox);
         match here.map(|container| (container.state, container)) {
-            Some((ContainerState::Running, container)) => self.kill_if_unhealthy_or_changed(slot, container),
+            Some((ContainerState::Running, container)) => self.kill_if_unhealthy_or_changed(declared, container),
             Some((ContainerState::Exited, container)) => {
-                if restarts(view, slot, container) {
+                if restarts(view, declared, container) {
                     self.restart(name, container);
                 }
             }
-            Some((ContainerState::Unknown, _)) if final_exit_code(view, slot).is_some() => {}
+            Some((ContainerState::Unknown, _)) if final_exit_code(view, declared).is_some() => {}
             Some((ContainerState::Created | ContainerState::Unknown, container)) => {
                 // The container was created and never started, or its state is unknown. An earlier agent may have requested a
                 // start that happens only now. So this instance must be removed first, or two would run.
                 self.restart(name, container);
             }
             None => {
-                if slot.role != Role::Regular || final_exit_code(view, slot).is_none() {
+                if declared.role != Role::Regular || final_exit_code(view, declared).is_none() {
                     self.start(name, None);
                 }
             }
         }
     }
 
-    fn start_ephemeral(&mut self, slot: &Slot<'_>) {
-        match self.view.observed.latest(slot.name()) {
-            None if lost_exit_code(self.view.pod, slot).is_none() => self.start(slot.name(), None),
-            Some(container) if container.state == ContainerState::Created => self.restart(slot.name(), container),
+    fn start_ephemeral(&mut self, declared: &DeclaredContainer<'_>) {
+        match self.view.observed.latest(declared.name()) {
+            None if lost_exit_code(self.view.pod, declared).is_none() => self.start(declared.name(), None),
+            Some(container) if container.state == ContainerState::Created => self.restart(declared.name(), container),
             // It is not restarted, not even in a new sandbox.
             _ => {}
         }
     }
 
-    fn kill_if_unhealthy_or_changed(&mut self, slot: &Slot<'_>, container: &ContainerStatus) {
+    fn kill_if_unhealthy_or_changed(&mut self, declared: &DeclaredContainer<'_>, container: &ContainerStatus) {
         let view = self.view;
-        let name = slot.name();
+        let name = declared.name();
         let probe_failure = view.tracked.probe_results.get(&container.id).and_then(|results| results.failure.as_ref());
-        let (message, grace_seconds) = match (probe_failure, slot.role) {
+        let (message, grace_seconds) = match (probe_failure, declared.role) {
             (Some(failure), _) => (failure.message.clone(), failure.grace_seconds),
-            _ if !has_old_image(view, slot, container) => return,
+            _ if !has_old_image(view, declared, container) => return,
             (None, Role::Regular) => (format!("Container {name} definition changed, will be restarted"), None),
             (None, Role::Sidecar) => (format!("Init container {name} definition changed"), None),
             // An init container gets its new image with its next attempt.

@@ -5,20 +5,24 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::Pod;
 
 use crate::pod::{
-    admission::{Demand, Shortage},
+    admission::{PodRequests, Shortage},
     model::priority,
     qos::qos_class,
     tracked::PodFailure,
 };
 
-/// Starts with all pods of a lower priority, and spares each one that is not needed: those of the best QoS class first, and within
+/// Starts with all pods of a lower priority, and spares each one that is not needed: pods of the best QoS class first, and within
 /// a class the smallest first, so that few pods end.
 ///
 /// # Errors
 /// The refusal of the critical pod, if all of them do not free enough.
-pub fn victims(pod: &Pod, shortages: &[Shortage], mut running: Vec<(&Arc<Pod>, &Demand)>) -> Result<Vec<Arc<Pod>>, PodFailure> {
+pub fn victims(
+    pod: &Pod,
+    shortages: &[Shortage],
+    mut running: Vec<(&Arc<Pod>, &PodRequests)>,
+) -> Result<Vec<Arc<Pod>>, PodFailure> {
     running.retain(|(other, _)| priority(other) < priority(pod));
-    let frees = |demand: &Demand| shortages.iter().map(|shortage| demand.of(&shortage.resource)).collect::<Vec<_>>();
+    let frees = |demand: &PodRequests| shortages.iter().map(|shortage| demand.of(&shortage.resource)).collect::<Vec<_>>();
     let mut surpluses = Vec::new();
     for shortage in shortages {
         let freed = running.iter().map(|(_, demand)| demand.of(&shortage.resource)).fold(0, i64::saturating_add);

@@ -9,7 +9,7 @@ use k8s_openapi::{
 };
 
 use super::model::to_nanos;
-use crate::pod::model::{Role, all_slots};
+use crate::pod::model::{Role, all_containers};
 
 /// The best class is the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,9 +49,9 @@ pub fn qos_class(pod: &Pod) -> QosClass {
 }
 
 fn compute(pod: &Pod) -> QosClass {
-    let slots = all_slots(pod);
+    let all_declared = all_containers(pod);
     let containers: Vec<&Container> =
-        slots.iter().filter(|slot| slot.role != Role::Ephemeral).map(|slot| &*slot.container).collect();
+        all_declared.iter().filter(|declared| declared.role != Role::Ephemeral).map(|declared| &*declared.container).collect();
     let amounts = |container: &Container, list: ResourceList| -> BTreeMap<String, i128> {
         let resources = container.resources.as_ref();
         let quantities = match list {

@@ -17,7 +17,7 @@ use crate::{
     capacity::allocatable::Capacity,
     pod::{
         model,
-        model::{Role, init_slots, regular_slots},
+        model::{Role, init_containers, regular_containers},
         qos::{QosClass, qos_class},
     },
 };
@@ -124,16 +124,16 @@ pub fn all_pods_resources(limit: Capacity) -> PodResources {
 pub fn peak_sum(pod: &Pod, value: impl Fn(&Container) -> Option<i64>) -> Option<i64> {
     let mut sidecars = 0_i64;
     let mut peak = 0_i64;
-    for slot in init_slots(pod) {
-        let own = value(&slot.container)?;
+    for declared in init_containers(pod) {
+        let own = value(&declared.container)?;
         peak = peak.max(sidecars.saturating_add(own));
-        if slot.role == Role::Sidecar {
+        if declared.role == Role::Sidecar {
             sidecars = sidecars.saturating_add(own);
         }
     }
     let mut regular = sidecars;
-    for slot in regular_slots(pod) {
-        regular = regular.saturating_add(value(&slot.container)?);
+    for declared in regular_containers(pod) {
+        regular = regular.saturating_add(value(&declared.container)?);
     }
     Some(peak.max(regular))
 }

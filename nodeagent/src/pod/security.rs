@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{
 use trireme_containers::runtime::{AppArmorProfile, ContainerSecurity, Image, RuntimeFeatures, SeccompProfile, SelinuxLabel};
 
 use crate::pod::{
-    model::{all_slots, display, identity, spec},
+    model::{all_containers, display, identity, spec},
     tracked::PodFailure,
 };
 
@@ -14,40 +14,73 @@ const MAX_USER: i64 = i32::MAX as i64;
 /// Followed by a container's name. The field has replaced it, but the kubelet still reads it.
 const APP_ARMOR_ANNOTATION: &str = "container.apparmor.security.beta.kubernetes.io/";
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "failed to resolve recursive read-only mode: volume {volume:?} requested recursive read-only mode, but it is not supported \
+     by the runtime"
+)]
+pub struct RecursiveReadOnlyUnsupported {
+    volume: String,
+}
+
+/// A container with `runAsNonRoot` would, or might, run as root. The messages are the kubelet's.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{violation} (pod: {pod:?}, container: {container})")]
+pub struct NonRootError {
+    pod: String,
+    container: String,
+    violation: NonRootViolation,
+}
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum NonRootViolation {
+    #[error("container's runAsUser breaks non-root policy")]
+    RunAsUserIsRoot,
+    #[error("container has runAsNonRoot and image has non-numeric user ({name}), cannot verify user is non-root")]
+    ImageUserIsName { name: String },
+    #[error("container has runAsNonRoot and image will run as root")]
+    ImageUserIsRoot,
+    #[error(
+        "container has runAsNonRoot and image has an invalid user id ({user}). (Must be 1-({MAX_USER})): must be between 0 and \
+         {MAX_USER}, inclusive"
+    )]
+    ImageUserOutOfRange { user: i64 },
+}
+
 /// Combines the security contexts of the container and the pod.
 pub fn security(pod: &Pod, container: &Container) -> ContainerSecurity {
     let spec = spec(pod);
-    let of_pod = spec.security_context.clone().unwrap_or_default();
+    let pod_context = spec.security_context.clone().unwrap_or_default();
     let own = container.security_context.clone().unwrap_or_default();
     let capabilities = own.capabilities.unwrap_or_default();
-    let mut groups = of_pod.supplemental_groups.unwrap_or_default();
-    groups.extend(of_pod.fs_group);
+    let mut groups = pod_context.supplemental_groups.unwrap_or_default();
+    groups.extend(pod_context.fs_group);
     ContainerSecurity {
         privileged: own.privileged.unwrap_or(false),
-        run_as_user: own.run_as_user.or(of_pod.run_as_user),
-        run_as_group: own.run_as_group.or(of_pod.run_as_group),
-        run_as_non_root: own.run_as_non_root.or(of_pod.run_as_non_root).unwrap_or(false),
+        run_as_user: own.run_as_user.or(pod_context.run_as_user),
+        run_as_group: own.run_as_group.or(pod_context.run_as_group),
+        run_as_non_root: own.run_as_non_root.or(pod_context.run_as_non_root).unwrap_or(false),
         supplemental_groups: groups,
         read_only_root_filesystem: own.read_only_root_filesystem.unwrap_or(false),
         no_new_privileges: own.allow_privilege_escalation == Some(false),
         add_capabilities: capabilities.add.unwrap_or_default(),
         drop_capabilities: capabilities.drop.unwrap_or_default(),
-        seccomp: own.seccomp_profile.or(of_pod.seccomp_profile).map(seccomp).unwrap_or_default(),
-        strict_groups: of_pod.supplemental_groups_policy.as_deref() == Some("Strict"),
+        seccomp: own.seccomp_profile.or(pod_context.seccomp_profile).map(seccomp).unwrap_or_default(),
+        strict_groups: pod_context.supplemental_groups_policy.as_deref() == Some("Strict"),
         unmasked_proc: own.proc_mount.as_deref() == Some("Unmasked"),
         app_armor: own
             .app_armor_profile
             .map(app_armor)
             .or_else(|| annotated_app_armor(pod, &container.name))
-            .or_else(|| of_pod.app_armor_profile.map(app_armor))
+            .or_else(|| pod_context.app_armor_profile.map(app_armor))
             .unwrap_or_default(),
-        selinux: own.se_linux_options.or(of_pod.se_linux_options).and_then(selinux_label),
+        selinux: own.se_linux_options.or(pod_context.se_linux_options).and_then(selinux_label),
     }
 }
 
 /// The settings of all containers of the pod.
 pub fn of_all_containers(pod: &Pod) -> Vec<ContainerSecurity> {
-    all_slots(pod).iter().map(|slot| security(pod, &slot.container)).collect()
+    all_containers(pod).iter().map(|declared| security(pod, &declared.container)).collect()
 }
 
 /// `None` for options that name nothing, as many charts have them.
@@ -80,8 +113,7 @@ fn annotated_app_armor(pod: &Pod, container: &str) -> Option<AppArmorProfile> {
 /// Why the node rejects a pod that asks for confinement which the runtime cannot give.
 pub fn unenforceable(pod: &Pod, features: &RuntimeFeatures) -> Option<PodFailure> {
     let containers = of_all_containers(pod);
-    let needs_app_armor =
-        |one: &ContainerSecurity| matches!(one.app_armor, AppArmorProfile::RuntimeDefault | AppArmorProfile::Localhost(_));
+
     if !features.app_armor && containers.iter().any(needs_app_armor) {
         return Some(PodFailure::new("AppArmor", "Cannot enforce AppArmor: AppArmor is not enabled on the host"));
     }
@@ -95,15 +127,11 @@ pub fn unenforceable(pod: &Pod, features: &RuntimeFeatures) -> Option<PodFailure
 /// Whether the mounts below a volume are read-only too.
 ///
 /// # Errors
-/// The message of `CreateContainerConfigError`.
-pub fn is_recursively_read_only(mount: &VolumeMount, features: &RuntimeFeatures) -> Result<bool, String> {
+/// If the mount demands it and the runtime cannot do it.
+pub fn is_recursively_read_only(mount: &VolumeMount, features: &RuntimeFeatures) -> Result<bool, RecursiveReadOnlyUnsupported> {
     let is_possible = features.of_default_handler().recursive_read_only;
     match mount.recursive_read_only.as_deref() {
-        Some("Enabled") if !is_possible => Err(format!(
-            "failed to resolve recursive read-only mode: volume {:?} requested recursive read-only mode, but it is not supported \
-             by the runtime",
-            mount.name
-        )),
+        Some("Enabled") if !is_possible => Err(RecursiveReadOnlyUnsupported { volume: mount.name.clone() }),
         Some("Enabled" | "IfPossible") => Ok(is_possible),
         _ => Ok(false),
     }
@@ -120,30 +148,30 @@ fn seccomp(profile: ApiSeccompProfile) -> SeccompProfile {
 /// Refuses a container that would run as root and must not (`verifyRunAsNonRoot`).
 ///
 /// # Errors
-/// The message of `CreateContainerConfigError`.
+/// If the container has `runAsNonRoot` and its user is root or cannot be verified.
 pub fn verify_non_root(
     pod: &Pod,
     container: &Container,
     security: &ContainerSecurity,
     image: Option<&Image>,
-) -> Result<(), String> {
+) -> Result<(), NonRootError> {
     if !security.run_as_non_root {
         return Ok(());
     }
-    let about = format!("(pod: {:?}, container: {})", display(&identity(pod)), container.name);
-    match (security.run_as_user, image.and_then(|image| image.user), image.and_then(|image| image.user_name.as_ref())) {
-        (Some(0), ..) => Err(format!("container's runAsUser breaks non-root policy {about}")),
-        (Some(_), ..) => Ok(()),
-        (None, Some(1..=MAX_USER), _) => Ok(()),
-        (None, None, Some(name)) => Err(format!(
-            "container has runAsNonRoot and image has non-numeric user ({name}), cannot verify user is non-root {about}"
-        )),
-        (None, None | Some(0), _) => Err(format!("container has runAsNonRoot and image will run as root {about}")),
-        (None, Some(user), _) => Err(format!(
-            "container has runAsNonRoot and image has an invalid user id ({user}). (Must be 1-({MAX_USER})): must be between 0 and \
-             {MAX_USER}, inclusive {about}"
-        )),
-    }
+    let image_user = image.and_then(|image| image.user);
+    let image_user_name = image.and_then(|image| image.user_name.as_ref());
+    let violation = match (security.run_as_user, image_user, image_user_name) {
+        (Some(0), ..) => NonRootViolation::RunAsUserIsRoot,
+        (Some(_), ..) | (None, Some(1..=MAX_USER), _) => return Ok(()),
+        (None, None, Some(name)) => NonRootViolation::ImageUserIsName { name: name.clone() },
+        (None, None | Some(0), _) => NonRootViolation::ImageUserIsRoot,
+        (None, Some(user), _) => NonRootViolation::ImageUserOutOfRange { user },
+    };
+    Err(NonRootError { pod: display(&identity(pod)), container: container.name.clone(), violation })
+}
+
+fn needs_app_armor(security: &ContainerSecurity) -> bool {
+    matches!(security.app_armor, AppArmorProfile::RuntimeDefault | AppArmorProfile::Localhost(_))
 }
 
 #[cfg(test)]
@@ -192,13 +220,16 @@ mod tests {
         assert_eq!(verify_non_root(&pod, container, &must_not(Some(5)), Some(&image(None))), Ok(()));
         assert_eq!(verify_non_root(&pod, container, &must_not(None), Some(&image(Some(5)))), Ok(()));
         assert_eq!(
-            verify_non_root(&pod, container, &must_not(None), Some(&image(None))),
-            Err("container has runAsNonRoot and image will run as root (pod: \"web_ns(u)\", container: c)".to_owned())
+            verify_non_root(&pod, container, &must_not(None), Some(&image(None))).unwrap_err().to_string(),
+            "container has runAsNonRoot and image will run as root (pod: \"web_ns(u)\", container: c)"
         );
-        assert!(verify_non_root(&pod, container, &must_not(Some(0)), None).is_err());
+        let root = verify_non_root(&pod, container, &must_not(Some(0)), None).unwrap_err();
+        assert_eq!(root.violation, NonRootViolation::RunAsUserIsRoot);
         let named = Image { user_name: Some("app".to_owned()), ..image(None) };
-        assert!(verify_non_root(&pod, container, &must_not(None), Some(&named)).unwrap_err().contains("non-numeric user (app)"));
-        assert!(verify_non_root(&pod, container, &must_not(None), Some(&image(Some(1 << 32)))).is_err(), "it would wrap to root");
+        let unknown = verify_non_root(&pod, container, &must_not(None), Some(&named)).unwrap_err();
+        assert!(unknown.to_string().contains("non-numeric user (app)"));
+        let too_large = verify_non_root(&pod, container, &must_not(None), Some(&image(Some(1 << 32)))).unwrap_err();
+        assert_eq!(too_large.violation, NonRootViolation::ImageUserOutOfRange { user: 1 << 32 }, "it would wrap to root");
     }
 
     #[test]

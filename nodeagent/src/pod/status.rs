@@ -17,7 +17,9 @@ use trireme_primitives::pod_resources::pod_requests;
 use super::tracked::WaitReason;
 use crate::pod::{
     conditions::Conditions,
-    model::{Role, Slot, container_statuses, ephemeral_slots, host_network, init_slots, regular_slots},
+    model::{
+        DeclaredContainer, Role, container_statuses, ephemeral_containers, host_network, init_containers, regular_containers,
+    },
     plan::{LOST_EXIT_CODE, PodView, TerminalPhase, is_initialized, is_started, lost_exit_code, restarts, terminal_phase},
     qos::qos_class,
     restart_rules::{self, can_restart_all},
@@ -43,9 +45,12 @@ pub struct NodeFacts {
 /// from it.
 pub fn generate(view: PodView<'_>, node: &NodeFacts, previous: Option<&PodStatus>) -> PodStatus {
     let generator = Generator { view, node, previous };
-    let init: Vec<ApiContainerStatus> = init_slots(view.pod).iter().map(|slot| generator.init_container(slot)).collect();
-    let regular: Vec<ApiContainerStatus> = regular_slots(view.pod).iter().map(|slot| generator.container(slot)).collect();
-    let ephemeral: Vec<ApiContainerStatus> = ephemeral_slots(view.pod).iter().map(|slot| generator.container(slot)).collect();
+    let init: Vec<ApiContainerStatus> =
+        init_containers(view.pod).iter().map(|declared| generator.init_container(declared)).collect();
+    let regular: Vec<ApiContainerStatus> =
+        regular_containers(view.pod).iter().map(|declared| generator.container(declared)).collect();
+    let ephemeral: Vec<ApiContainerStatus> =
+        ephemeral_containers(view.pod).iter().map(|declared| generator.container(declared)).collect();
     let phase = generator.phase(&init, &regular);
     let addresses = generator.addresses();
     let generation = view.pod.metadata.generation;
@@ -110,28 +115,34 @@ impl Generator<'_> {
 
     /// Init containers run again in a new sandbox. Unless their policy restarts them, they must stay terminated in the status:
     /// the API would refuse it as a whole, and with it the pod's new address.
-    fn init_container(&self, slot: &Slot<'_>) -> ApiContainerStatus {
-        let status = self.container(slot);
+    fn init_container(&self, declared: &DeclaredContainer<'_>) -> ApiContainerStatus {
+        let status = self.container(declared);
         let pod = self.view.pod;
-        let has_rule = |code| can_restart_all(pod) || restart_rules::action(&slot.container, code).is_some();
-        let is_final = |code| !slot.declared_restart_policy(pod).restarts(code) && !has_rule(code);
-        match self.previous_container(slot.name()).filter(|old| exit_code(old).is_some_and(is_final)) {
+        let has_rule = |code| can_restart_all(pod) || restart_rules::action(&declared.container, code).is_some();
+        let is_final = |code| !declared.declared_restart_policy(pod).restarts(code) && !has_rule(code);
+        match self.previous_container(declared.name()).filter(|old| exit_code(old).is_some_and(is_final)) {
             Some(old) if exit_code(&status).is_none() => ApiContainerStatus { state: old.state.clone(), ..status },
             _ => status,
         }
     }
 
-    fn container(&self, slot: &Slot<'_>) -> ApiContainerStatus {
-        let allocated = slot.container.resources.clone().unwrap_or_default();
-        let running = self.view.observed.latest(slot.name()).filter(|latest| latest.state == ContainerState::Running);
+    fn container(&self, declared: &DeclaredContainer<'_>) -> ApiContainerStatus {
+        let allocated = declared.container.resources.clone().unwrap_or_default();
+        let running = self.view.observed.latest(declared.name()).filter(|latest| latest.state == ContainerState::Running);
         let actual = running.and_then(|running| self.view.tracked.allocation.actual(&running.id));
         ApiContainerStatus {
             allocated_resources: allocated.requests.clone(),
-            allocated_resources_status: self.view.tracked.device_health.get(slot.name()).filter(|all| !all.is_empty()).cloned(),
-            resources: (slot.role != Role::Ephemeral).then(|| actual.cloned().unwrap_or(allocated)),
-            stop_signal: slot.container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.stop_signal.clone()),
-            volume_mounts: slot.container.volume_mounts.as_ref().map(|all| all.iter().map(|one| self.mount(one)).collect()),
-            ..self.latest_instance(slot)
+            allocated_resources_status: self
+                .view
+                .tracked
+                .device_health
+                .get(declared.name())
+                .filter(|all| !all.is_empty())
+                .cloned(),
+            resources: (declared.role != Role::Ephemeral).then(|| actual.cloned().unwrap_or(allocated)),
+            stop_signal: declared.container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.stop_signal.clone()),
+            volume_mounts: declared.container.volume_mounts.as_ref().map(|all| all.iter().map(|one| self.mount(one)).collect()),
+            ..self.latest_instance(declared)
         }
     }
 
@@ -147,20 +158,20 @@ impl Generator<'_> {
         }
     }
 
-    fn latest_instance(&self, slot: &Slot<'_>) -> ApiContainerStatus {
+    fn latest_instance(&self, declared: &DeclaredContainer<'_>) -> ApiContainerStatus {
         let view = self.view;
-        let name = slot.name();
-        let image = slot.container.image.clone().unwrap_or_default();
+        let name = declared.name();
+        let image = declared.container.image.clone().unwrap_or_default();
         let old = self.previous_container(name);
         let Some(latest) = view.observed.latest(name) else {
-            return self.without_instance(slot, old, image);
+            return self.without_instance(declared, old, image);
         };
         let waiting = view.tracked.containers.get(name).and_then(|tracked| tracked.waiting.as_ref());
         let mut state = self.state(latest);
         let mut last_state =
             view.observed.before_latest(name).map(|before| self.state(before)).or_else(|| old?.last_state.clone());
         let stopping = view.tracked.termination.is_some() || terminal_phase(view).is_some();
-        let stays_down = stopping || !restarts(view, slot, latest);
+        let stays_down = stopping || !restarts(view, declared, latest);
         // The API may take the exit for final, and then refuses the next instance.
         let is_replaced = view.tracked.allocation.restarting.contains(&latest.id);
         let replacement = is_replaced.then(|| Waiting { reason: WaitReason::ContainerCreating, message: String::new() });
@@ -174,19 +185,19 @@ impl Generator<'_> {
             state = waiting_state(&waiting.reason.to_string(), Some(&waiting.message));
         }
         let running = latest.state == ContainerState::Running;
-        let is_started = is_started(view, slot, latest);
+        let is_started = is_started(view, declared, latest);
         ApiContainerStatus {
             name: name.to_owned(),
             container_id: Some(self.container_id(&latest.id)),
             image: if latest.image.is_empty() { image } else { latest.image.clone() },
             image_id: latest.image_id.clone(),
-            ready: match slot.role {
+            ready: match declared.role {
                 Role::Init => latest.state == ContainerState::Exited && latest.exit_code == 0,
-                Role::Sidecar | Role::Regular => running && is_started && self.probed_ready(slot, &latest.id),
+                Role::Sidecar | Role::Regular => running && is_started && self.probed_ready(declared, &latest.id),
                 Role::Ephemeral => false,
             },
             restart_count: i32::try_from(latest.attempt).unwrap_or(i32::MAX),
-            started: (slot.role != Role::Ephemeral).then_some(is_started),
+            started: (declared.role != Role::Ephemeral).then_some(is_started),
             state: Some(state),
             user: latest.user.as_ref().map(api_user),
             last_state: last_state.filter(|state| *state != ApiState::default()),
@@ -195,17 +206,22 @@ impl Generator<'_> {
     }
 
     /// The status of a container without an instance in the runtime: not created yet, removed, or lost.
-    fn without_instance(&self, slot: &Slot<'_>, old: Option<&ApiContainerStatus>, image: String) -> ApiContainerStatus {
+    fn without_instance(
+        &self,
+        declared: &DeclaredContainer<'_>,
+        old: Option<&ApiContainerStatus>,
+        image: String,
+    ) -> ApiContainerStatus {
         let view = self.view;
-        let is_ephemeral = slot.role == Role::Ephemeral;
+        let is_ephemeral = declared.role == Role::Ephemeral;
         let mut status = ApiContainerStatus {
-            name: slot.name().to_owned(),
+            name: declared.name().to_owned(),
             image,
             started: (!is_ephemeral).then_some(false),
             ..ApiContainerStatus::default()
         };
-        let waiting = view.tracked.containers.get(slot.name()).and_then(|tracked| tracked.waiting.as_ref());
-        if let Some(removed) = view.tracked.removed(slot.name()) {
+        let waiting = view.tracked.containers.get(declared.name()).and_then(|tracked| tracked.waiting.as_ref());
+        if let Some(removed) = view.tracked.removed(declared.name()) {
             let reason = &waiting.map_or_else(|| RESTARTING_ALL.to_owned(), |own| own.reason.to_string());
             let message = waiting.map_or(REMOVED_FOR_RESTART, |own| &own.message);
             let ended = killed_state(&None, RESTARTING_ALL, REMOVED_FOR_RESTART);
@@ -216,17 +232,17 @@ impl Generator<'_> {
             return status;
         }
         let old_state = old.and_then(|old| old.state.as_ref());
-        let is_final = lost_exit_code(view.pod, slot).is_some();
+        let is_final = lost_exit_code(view.pod, declared).is_some();
         if let (Some(old), Some(terminated)) = (old, old_state.and_then(|state| state.terminated.as_ref()))
             && (is_final
                 || view.tracked.termination.is_some()
-                || matches!(slot.role, Role::Init | Role::Ephemeral)
+                || matches!(declared.role, Role::Init | Role::Ephemeral)
                 || terminal_phase(view).is_some())
         {
             status.state = Some(ApiState { terminated: Some(terminated.clone()), ..ApiState::default() });
             (status.container_id, status.image_id) = (old.container_id.clone(), old.image_id.clone());
             (status.restart_count, status.last_state) = (old.restart_count, old.last_state.clone());
-            status.ready = slot.role == Role::Init && terminated.exit_code == 0;
+            status.ready = declared.role == Role::Init && terminated.exit_code == 0;
             return status;
         }
         if let Some(old) = old {
@@ -240,43 +256,43 @@ impl Generator<'_> {
                 status.restart_count += 1;
             }
         }
-        if view.tracked.termination.is_some() && self.should_have_run(slot) {
+        if view.tracked.termination.is_some() && self.should_have_run(declared) {
             status.state = Some(lost_state(&None));
             return status;
         }
         status.state = Some(match waiting {
             Some(waiting) => waiting_state(&waiting.reason.to_string(), Some(&waiting.message)),
-            None if !init_slots(view.pod).is_empty() => waiting_state("PodInitializing", None),
+            None if !init_containers(view.pod).is_empty() => waiting_state("PodInitializing", None),
             None => waiting_state("ContainerCreating", None),
         });
         status
     }
 
-    /// Whether a container without an instance must have had one when the pod ended. Containers that never had their turn stay
+    /// Whether a container without an instance must have had one when the pod ended. Containers that were never due to start stay
     /// waiting (`TerminatePod` in `pkg/kubelet/status/status_manager.go`).
-    fn should_have_run(&self, slot: &Slot<'_>) -> bool {
-        if slot.role == Role::Ephemeral {
+    fn should_have_run(&self, declared: &DeclaredContainer<'_>) -> bool {
+        if declared.role == Role::Ephemeral {
             return false;
         }
-        let init = init_slots(self.view.pod);
-        match init.iter().position(|other| other.name() == slot.name()) {
+        let init = init_containers(self.view.pod);
+        match init.iter().position(|other| other.name() == declared.name()) {
             Some(position) => position == 0 || init[position..].iter().any(|other| self.has_run(other)),
             None => {
                 // An init container may exit with 0 because of its stop signal, so the status from before the stop decides.
                 let mut conditions = self.view.pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
                 init.is_empty()
                     || conditions.any(|condition| condition.type_ == "Initialized" && condition.status == "True")
-                    || regular_slots(self.view.pod).iter().any(|other| self.has_run(other))
+                    || regular_containers(self.view.pod).iter().any(|other| self.has_run(other))
             }
         }
     }
 
-    fn has_run(&self, slot: &Slot<'_>) -> bool {
+    fn has_run(&self, declared: &DeclaredContainer<'_>) -> bool {
         let ran = |status: &ApiContainerStatus| {
             status.state.as_ref().is_some_and(|state| state.waiting.is_none())
                 || status.last_state.as_ref().is_some_and(|state| state.terminated.is_some())
         };
-        self.view.observed.latest(slot.name()).is_some() || self.previous_container(slot.name()).is_some_and(ran)
+        self.view.observed.latest(declared.name()).is_some() || self.previous_container(declared.name()).is_some_and(ran)
     }
 
     fn previous_container(&self, name: &str) -> Option<&ApiContainerStatus> {
@@ -287,8 +303,8 @@ impl Generator<'_> {
         format!("{}://{id}", self.node.runtime_name)
     }
 
-    fn probed_ready(&self, slot: &Slot<'_>, id: &str) -> bool {
-        slot.container.readiness_probe.is_none()
+    fn probed_ready(&self, declared: &DeclaredContainer<'_>, id: &str) -> bool {
+        declared.container.readiness_probe.is_none()
             || self.view.tracked.probe_results.get(id).and_then(|results| results.ready).unwrap_or(false)
     }
 

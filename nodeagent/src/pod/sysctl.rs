@@ -37,18 +37,26 @@ impl SysctlPattern {
     }
 }
 
-impl FromStr for SysctlPattern {
-    type Err = String;
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SysctlPatternError {
+    #[error("`*` may only be at the end of {pattern:?}")]
+    MisplacedWildcard { pattern: String },
+    #[error("the sysctls {name:?} are not known to be namespaced")]
+    NotNamespaced { name: String },
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl FromStr for SysctlPattern {
+    type Err = SysctlPatternError;
+
+    fn from_str(text: &str) -> Result<Self, SysctlPatternError> {
         let pattern = normalize(text);
         let name = pattern.strip_suffix('*').unwrap_or(&pattern);
         if name.contains('*') {
-            return Err(format!("`*` may only be at the end of {text:?}"));
+            return Err(SysctlPatternError::MisplacedWildcard { pattern: text.to_owned() });
         }
         match Namespace::of(name) {
             Some(_) => Ok(SysctlPattern(pattern)),
-            None => Err(format!("the sysctls {name:?} are not known to be namespaced")),
+            None => Err(SysctlPatternError::NotNamespaced { name: name.to_owned() }),
         }
     }
 }

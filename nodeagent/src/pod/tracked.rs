@@ -58,8 +58,8 @@ pub struct Waiting {
 }
 
 impl Waiting {
-    pub fn misconfigured(message: String) -> Self {
-        Self { reason: WaitReason::CreateContainerConfigError, message }
+    pub fn misconfigured(cause: impl fmt::Display) -> Self {
+        Self { reason: WaitReason::CreateContainerConfigError, message: cause.to_string() }
     }
 }
 

@@ -103,7 +103,7 @@ fn annotations_lead_only_to_the_pod() {
 }
 
 #[tokio::test]
-async fn only_a_complete_answer_of_limited_size_counts() {
+async fn only_a_complete_response_of_limited_size_counts() {
     for (reply, expected) in [
         ("200 OK\r\n\r\njobs 3\n".to_owned(), Some(Some(3.0))),
         ("200 OK\r\n\r\njobs_total 3\n".to_owned(), Some(Some(0.0))),

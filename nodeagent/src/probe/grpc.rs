@@ -20,6 +20,23 @@ const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 /// A response has a few bytes.
 const MAX_RESPONSE_BYTES: usize = 4096;
 
+/// Why a check failed. The messages are the kubelet's.
+#[derive(Debug, thiserror::Error)]
+pub enum HealthError {
+    #[error("error: failed to connect service at {authority:?}: {cause}")]
+    Connect { authority: String, cause: tonic::transport::Error },
+    #[error("timeout: failed to connect service {authority:?} within {}: context deadline exceeded", go_duration(*.timeout))]
+    ConnectTimeout { authority: String, timeout: Duration },
+    #[error("timeout: health rpc did not complete within {}", go_duration(*.timeout))]
+    CallTimeout { timeout: Duration },
+    #[error("service unhealthy (responded with {status:?})")]
+    Unhealthy { status: &'static str },
+    #[error("error: this server does not implement the grpc health protocol (grpc.health.v1.Health): {message}")]
+    Unimplemented { message: String },
+    #[error("error: health rpc probe failed: rpc error: code = {code:?} desc = {message}")]
+    Call { code: Code, message: String },
+}
+
 #[derive(Clone, PartialEq, Eq, Message)]
 struct HealthCheckRequest {
     #[prost(string, tag = "1")]
@@ -43,19 +60,17 @@ enum ServingStatus {
 /// Asks the server at `authority` whether a service is healthy. An empty name stands for the whole server.
 ///
 /// # Errors
-/// Why the service is not healthy, or that the server does not answer.
-pub async fn check(authority: &str, service: &str, timeout: Duration) -> Result<(), String> {
+/// If the service is not healthy, or the server does not respond in time.
+pub async fn check(authority: &str, service: &str, timeout: Duration) -> Result<(), HealthError> {
     let deadline = Instant::now() + timeout;
-    let limit = go_duration(timeout);
+
     let client = match timeout_at(deadline, connect(authority)).await {
         Ok(Ok(client)) => client,
-        Ok(Err(error)) => return Err(format!("error: failed to connect service at {authority:?}: {error}")),
-        Err(_) => {
-            return Err(format!("timeout: failed to connect service {authority:?} within {limit}: context deadline exceeded"));
-        }
+        Ok(Err(cause)) => return Err(HealthError::Connect { authority: authority.to_owned(), cause }),
+        Err(_) => return Err(HealthError::ConnectTimeout { authority: authority.to_owned(), timeout }),
     };
-    let response = timeout_at(deadline, ask(client, service)).await;
-    response.unwrap_or_else(|_| Err(format!("timeout: health rpc did not complete within {limit}")))
+    let response = timeout_at(deadline, call_check(client, service)).await;
+    response.unwrap_or(Err(HealthError::CallTimeout { timeout }))
 }
 
 /// Tries until the server accepts a connection, as the kubelet does.
@@ -71,20 +86,17 @@ async fn connect(authority: &str) -> Result<Grpc<Channel>, tonic::transport::Err
     }
 }
 
-async fn ask(mut client: Grpc<Channel>, service: &str) -> Result<(), String> {
+async fn call_check(mut client: Grpc<Channel>, service: &str) -> Result<(), HealthError> {
     let request = Request::new(HealthCheckRequest { service: service.to_owned() });
     let codec = ProstCodec::<HealthCheckRequest, HealthCheckResponse>::default();
     let reply = client.unary(request, PathAndQuery::from_static(METHOD), codec).await;
     match reply.map(|response| response.into_inner().status()) {
         Ok(ServingStatus::Serving) => Ok(()),
-        Ok(status) => Err(format!("service unhealthy (responded with {:?})", name(status))),
-        Err(status) if status.code() == Code::Unimplemented => Err(format!(
-            "error: this server does not implement the grpc health protocol (grpc.health.v1.Health): {}",
-            status.message()
-        )),
-        Err(status) => {
-            Err(format!("error: health rpc probe failed: rpc error: code = {:?} desc = {}", status.code(), status.message()))
+        Ok(status) => Err(HealthError::Unhealthy { status: name(status) }),
+        Err(status) if status.code() == Code::Unimplemented => {
+            Err(HealthError::Unimplemented { message: status.message().to_owned() })
         }
+        Err(status) => Err(HealthError::Call { code: status.code(), message: status.message().to_owned() }),
     }
 }
 

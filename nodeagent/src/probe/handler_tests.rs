@@ -85,7 +85,7 @@ async fn the_status_after_the_redirects_on_the_same_host_decides() {
 }
 
 #[tokio::test]
-async fn answers_are_read_as_go_reads_them() {
+async fn responses_are_read_as_go_reads_them() {
     let broken = "Get \"URL\": net/http: HTTP/1.x transport connection broken: malformed HTTP response \"SSH-2.0\"";
     for (response, expected) in [
         (format!("HTTP/1.1 200 OK|{}|", "x-a: b|".repeat(120)).as_str(), ProbeReport::Success),

@@ -12,7 +12,7 @@ use trireme_controlloop::EventKind;
 use crate::{
     context::AgentContext,
     pod::{
-        model::{RestartPolicy, Role, all_slots},
+        model::{RestartPolicy, Role, all_containers},
         observed::ObservedPod,
         tracked::{ProbeFailure, ProbeResults},
     },
@@ -58,7 +58,7 @@ impl Probes {
         Self { agent, results: SharedResults::default(), tasks: BTreeMap::new(), stopping: false, wake }
     }
 
-    /// Starts the probes of new containers, and ends those of containers that have exited.
+    /// Starts the probes of new containers, and stops the probes of containers that have exited.
     pub fn update(&mut self, pod: &Arc<Pod>, observed: &ObservedPod) {
         let running: Vec<&ContainerStatus> = observed.running().collect();
         self.tasks.retain(|id, _| running.iter().any(|container| container.id == *id));
@@ -91,17 +91,18 @@ impl Probes {
         observed: &ObservedPod,
         container: &ContainerStatus,
     ) -> Vec<(ProbeKind, AbortOnDropHandle<()>)> {
-        let slots = all_slots(pod);
-        let Some(slot) =
-            slots.iter().find(|slot| slot.name() == container.name && !matches!(slot.role, Role::Init | Role::Ephemeral))
+        let all_declared = all_containers(pod);
+        let Some(declared) = all_declared
+            .iter()
+            .find(|declared| declared.name() == container.name && !matches!(declared.role, Role::Init | Role::Ephemeral))
         else {
             return Vec::new();
         };
         self.results.lock().insert(container.id.clone(), results_in_status(pod, &container.id));
         let probes = [
-            (ProbeKind::Startup, &slot.container.startup_probe),
-            (ProbeKind::Liveness, &slot.container.liveness_probe),
-            (ProbeKind::Readiness, &slot.container.readiness_probe),
+            (ProbeKind::Startup, &declared.container.startup_probe),
+            (ProbeKind::Liveness, &declared.container.liveness_probe),
+            (ProbeKind::Readiness, &declared.container.readiness_probe),
         ];
         let address = observed.ready_sandbox().and_then(|sandbox| sandbox.addresses.first().copied());
         let address = address.unwrap_or(self.agent.config.node_ip).to_string();
@@ -109,7 +110,7 @@ impl Probes {
             let prober = Prober {
                 agent: Arc::clone(&self.agent),
                 pod: Arc::clone(pod),
-                container: slot.container.clone().into_owned(),
+                container: declared.container.clone().into_owned(),
                 id: container.id.clone(),
                 address: address.clone(),
                 kind,
@@ -182,7 +183,7 @@ impl Prober {
         }
     }
 
-    /// A simulated container is always healthy. Its address may be that of any real machine, so nothing is sent there.
+    /// A simulated container is always healthy. Its address may belong to any real machine, so nothing is sent there.
     async fn check(&self, timeout: Duration) -> ProbeReport {
         let runtime = &*self.agent.runtime;
         if runtime.kind() == RuntimeKind::Simulated {
@@ -210,9 +211,9 @@ impl Prober {
     fn kill_message(&self) -> String {
         let name = &self.container.name;
         let kind = self.kind.title().to_lowercase();
-        match all_slots(&self.pod).iter().find(|slot| slot.name() == name) {
-            Some(slot) if slot.role == Role::Sidecar => format!("Init container {name} failed {kind} probe"),
-            Some(slot) if slot.restart_policy(&self.pod) == RestartPolicy::Never => {
+        match all_containers(&self.pod).iter().find(|declared| declared.name() == name) {
+            Some(declared) if declared.role == Role::Sidecar => format!("Init container {name} failed {kind} probe"),
+            Some(declared) if declared.restart_policy(&self.pod) == RestartPolicy::Never => {
                 format!("Container {name} failed {kind} probe")
             }
             _ => format!("Container {name} failed {kind} probe, will be restarted"),

@@ -11,5 +11,5 @@ mod tcp;
 /// Applications recognize probes by it.
 const USER_AGENT: &str = "kube-probe/1.36";
 pub(crate) const HOOK_USER_AGENT: &str = "kube-lifecycle/1.36";
-/// The rest of a longer answer or output is ignored.
+/// The rest of a longer response or output is ignored.
 const MAX_OUTPUT_BYTES: usize = 10 << 10;

@@ -1,4 +1,4 @@
-//! Fetches the ConfigMaps, Secrets, tokens and certificates that a pod refers to. The code that uses them needs no I/O then.
+//! Fetches the ConfigMaps, Secrets, tokens and certificates that a pod refers to. The code that uses them then needs no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,9 +13,9 @@ use super::{
     pod_certificates::PodCertificate,
     tokens,
     tokens::{TokenKey, Tokens},
-    trust_bundles,
+    trust_bundles::{self, TrustBundleError},
 };
-use crate::pod::model::{all_slots, spec};
+use crate::pod::model::{all_containers, spec};
 
 /// Nearly every pod mounts this ConfigMap next to a token, and it hardly ever changes. So it is read only with a new token.
 const ROOT_CA: &str = "kube-root-ca.crt";
@@ -23,6 +23,34 @@ const ROOT_CA: &str = "kube-root-ca.crt";
 const TOKENS_LIMIT: usize = 64;
 /// The node generates a key for each.
 const CERTIFICATES_LIMIT: usize = 16;
+
+/// The kinds of objects whose [`Content`] a pod can use. The names of the variants appear in messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ContentKind {
+    ConfigMap,
+    Secret,
+}
+
+impl ContentKind {
+    /// The spelling in most of the kubelet's messages.
+    pub fn lowercase(self) -> &'static str {
+        match self {
+            Self::ConfigMap => "configmap",
+            Self::Secret => "secret",
+        }
+    }
+}
+
+/// Why [`fetch`] has no result at all. A token, certificate or trust bundle that is missing fails only the volume that needs it.
+#[derive(Debug, thiserror::Error)]
+pub enum FetchError {
+    #[error("a pod can have at most {TOKENS_LIMIT} different service account tokens")]
+    TooManyTokens,
+    #[error("a pod can have at most {CERTIFICATES_LIMIT} podCertificate sources")]
+    TooManyCertificates,
+    #[error("failed to get {} {name:?}: {cause}", .kind.lowercase())]
+    Api { kind: ContentKind, name: String, cause: Box<kube::Error> },
+}
 
 /// The content of what a pod refers to. `None` if the API has no object of that name.
 #[derive(Clone, Debug, Default)]
@@ -33,7 +61,7 @@ pub struct ReferencedData {
     pub secrets: BTreeMap<String, Option<Content>>,
     pub tokens: Tokens,
     /// The PEM of each projection, or why there is none.
-    pub trust_bundles: BTreeMap<ProjectionKey, Result<String, String>>,
+    pub trust_bundles: BTreeMap<ProjectionKey, Result<String, TrustBundleError>>,
     pub certificates: BTreeMap<ProjectionKey, PodCertificate>,
 }
 
@@ -84,12 +112,12 @@ pub fn references(pod: &Pod) -> References {
 
 pub fn environment_references(pod: &Pod) -> References {
     let mut found = References::default();
-    for slot in all_slots(pod) {
-        for source in slot.container.env_from.iter().flatten() {
+    for declared in all_containers(pod) {
+        for source in declared.container.env_from.iter().flatten() {
             found.config_maps.extend(source.config_map_ref.as_ref().map(|reference| reference.name.clone()));
             found.secrets.extend(source.secret_ref.as_ref().map(|reference| reference.name.clone()));
         }
-        for from in slot.container.env.iter().flatten().filter_map(|variable| variable.value_from.as_ref()) {
+        for from in declared.container.env.iter().flatten().filter_map(|variable| variable.value_from.as_ref()) {
             found.config_maps.extend(from.config_map_key_ref.as_ref().map(|reference| reference.name.clone()));
             found.secrets.extend(from.secret_key_ref.as_ref().map(|reference| reference.name.clone()));
         }
@@ -111,7 +139,7 @@ impl References {
     }
 }
 
-/// Fetches what the pod refers to. If the API server does not answer, takes the content from `known`, the result of
+/// Fetches what the pod refers to. If the API server does not respond, takes the content from `known`, the result of
 /// the last call.
 ///
 /// # Errors
@@ -122,12 +150,12 @@ pub async fn fetch(
     references: References,
     known: &ReferencedData,
     now: Timestamp,
-) -> Result<ReferencedData, String> {
+) -> Result<ReferencedData, FetchError> {
     if references.tokens.len() > TOKENS_LIMIT {
-        return Err(format!("a pod can have at most {TOKENS_LIMIT} different service account tokens"));
+        return Err(FetchError::TooManyTokens);
     }
     if references.certificates.len() > CERTIFICATES_LIMIT {
-        return Err(format!("a pod can have at most {CERTIFICATES_LIMIT} podCertificate sources"));
+        return Err(FetchError::TooManyCertificates);
     }
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     let mut referenced = ReferencedData::default();
@@ -135,7 +163,7 @@ pub async fn fetch(
     for name in references.secrets {
         let content = match secrets.get_opt(&name).await {
             Ok(object) => object.map(|secret| raw(secret.data)),
-            Err(error) => known.secrets.get(&name).cloned().ok_or_else(|| failed("secret", &name, &error))?,
+            Err(error) => known.secrets.get(&name).cloned().ok_or_else(|| api_error(ContentKind::Secret, &name, error))?,
         };
         referenced.secrets.insert(name, content);
     }
@@ -147,7 +175,9 @@ pub async fn fetch(
     let config_maps: Api<ConfigMap> = Api::namespaced(client.clone(), namespace);
     referenced.binary_keys.clone_from(&known.binary_keys);
     for name in references.config_maps {
-        if let Some(Some(content)) = known.config_maps.get(&name).filter(|_| name == ROOT_CA && has_same_tokens)
+        if name == ROOT_CA
+            && has_same_tokens
+            && let Some(Some(content)) = known.config_maps.get(&name)
             && content.get("ca.crt").is_some_and(|pem| !pem.is_empty())
         {
             referenced.config_maps.insert(name, Some(content.clone()));
@@ -161,7 +191,7 @@ pub async fn fetch(
                 };
                 object.map(config_map_content)
             }
-            Err(error) => known.config_maps.get(&name).cloned().ok_or_else(|| failed("configmap", &name, &error))?,
+            Err(error) => known.config_maps.get(&name).cloned().ok_or_else(|| api_error(ContentKind::ConfigMap, &name, error))?,
         };
         referenced.config_maps.insert(name, content);
     }
@@ -173,16 +203,17 @@ pub async fn fetch(
     // After the certificates, because the built-in signer publishes its bundle with its first one.
     for source in references.trust_bundles {
         let key = ProjectionKey::of(&source);
-        let content = trust_bundles::fetch(client, &source).await.unwrap_or_else(|error| {
-            known.trust_bundles.get(&key).cloned().unwrap_or_else(|| Err(format!("failed to get ClusterTrustBundles: {error}")))
-        });
+        let content = match (trust_bundles::fetch(client, &source).await, known.trust_bundles.get(&key)) {
+            (Err(TrustBundleError::Api { .. }), Some(last_result)) => last_result.clone(),
+            (result, _) => result,
+        };
         referenced.trust_bundles.insert(key, content);
     }
     Ok(referenced)
 }
 
-fn failed(kind: &str, name: &str, error: &kube::Error) -> String {
-    format!("failed to get {kind} {name:?}: {error}")
+fn api_error(kind: ContentKind, name: &str, cause: kube::Error) -> FetchError {
+    FetchError::Api { kind, name: name.to_owned(), cause: Box::new(cause) }
 }
 
 fn config_map_content(object: ConfigMap) -> Content {

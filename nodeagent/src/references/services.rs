@@ -19,6 +19,10 @@ const API_SERVICE: (&str, &str) = ("default", "kubernetes");
 /// The Service of the cluster's DNS server.
 const DNS_SERVICE: (&str, &str) = ("kube-system", "kube-dns");
 
+#[derive(Debug, thiserror::Error)]
+#[error("services have not yet been read at least once, cannot construct envvars")]
+pub struct ServicesNotListed;
+
 /// The Services of all namespaces.
 pub struct Services(Arc<Informer<Service>>);
 
@@ -30,10 +34,10 @@ impl Services {
     /// Waits for the first list of Services, but not long.
     ///
     /// # Errors
-    /// The kubelet's message, if there was none yet.
-    pub async fn listed(&self) -> Result<(), String> {
+    /// If the list does not arrive in time.
+    pub async fn listed(&self) -> Result<(), ServicesNotListed> {
         let listed = tokio::time::timeout(FIRST_LIST_TIMEOUT, self.0.synced()).await;
-        listed.map_err(|_| "services have not yet been read at least once, cannot construct envvars".to_owned())
+        listed.map_err(|_| ServicesNotListed)
     }
 
     /// The addresses of the cluster's DNS server. Empty if the cluster has none.
@@ -47,8 +51,8 @@ impl Services {
     /// The variables for the containers of a pod, by name.
     ///
     /// # Errors
-    /// The message of `CreateContainerConfigError`, if the Services were never listed.
-    pub async fn variables(&self, pod: &Pod) -> Result<BTreeMap<String, String>, String> {
+    /// If the Services were never listed.
+    pub async fn variables(&self, pod: &Pod) -> Result<BTreeMap<String, String>, ServicesNotListed> {
         self.listed().await?;
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
         let links =
@@ -95,8 +99,8 @@ fn add_variables(name: &str, service: &Service, variables: &mut BTreeMap<String,
     for (index, port) in spec.ports.iter().flatten().enumerate() {
         let number = port.port.to_string();
         let protocol = port.protocol.as_deref().unwrap_or("TCP");
-        let small = protocol.to_ascii_lowercase();
-        let url = format!("{small}://{host}:{number}");
+        let scheme = protocol.to_ascii_lowercase();
+        let url = format!("{scheme}://{host}:{number}");
         if index == 0 {
             variables.insert(format!("{name}_SERVICE_PORT"), number.clone());
             variables.insert(format!("{name}_PORT"), url.clone());
@@ -105,7 +109,7 @@ fn add_variables(name: &str, service: &Service, variables: &mut BTreeMap<String,
             variables.insert(format!("{name}_SERVICE_PORT_{}", variable_name(port_name)), number.clone());
         }
         let prefix = format!("{name}_PORT_{number}_{}", protocol.to_ascii_uppercase());
-        variables.insert(format!("{prefix}_PROTO"), small);
+        variables.insert(format!("{prefix}_PROTO"), scheme);
         variables.insert(format!("{prefix}_PORT"), number);
         variables.insert(format!("{prefix}_ADDR"), address.to_owned());
         variables.insert(prefix, url);

@@ -11,8 +11,23 @@ use kube::{Api, Client, api::PostParams};
 
 use crate::pod::model::spec;
 
-/// The pod's worker waits for the response, and it must also restart containers while no master answers.
+/// The pod's worker waits for the response, and it must also restart containers while no master responds.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TokenRequestError {
+    #[error("the API server did not respond in time")]
+    Timeout,
+    #[error("{message}")]
+    Api { message: String },
+    #[error("the response has no token")]
+    EmptyResponse,
+}
+
+/// The request for a token failed, and there is no earlier token to use instead.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("failed to fetch token: {0}")]
+pub struct NoToken(TokenRequestError);
 
 /// The audience and the lifetime of a token.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,32 +62,37 @@ impl Token {
 }
 
 /// Each token of a pod, or why there is none.
-pub type Tokens = BTreeMap<TokenKey, Result<Token, String>>;
+pub type Tokens = BTreeMap<TokenKey, Result<Token, NoToken>>;
 
 /// The known token, or a new one if it is time for that. The known one stays in use when the request fails.
-pub async fn current(client: &Client, pod: &Pod, key: &TokenKey, known: &Tokens, now: Timestamp) -> Result<Token, String> {
+pub async fn current(client: &Client, pod: &Pod, key: &TokenKey, known: &Tokens, now: Timestamp) -> Result<Token, NoToken> {
     match known.get(key) {
         Some(Ok(token)) if now < token.renew_at => Ok(token.clone()),
         Some(Ok(token)) => request(client, pod, key, now).await.or_else(|error| {
-            tracing::warn!(pod = pod.metadata.name, error, "failed to renew a service account token; retrying");
+            tracing::warn!(
+                pod = pod.metadata.name,
+                error = error.to_string(),
+                "failed to renew a service account token; retrying"
+            );
             Ok(token.clone())
         }),
-        _ => request(client, pod, key, now).await.map_err(|error| format!("failed to fetch token: {error}")),
+        _ => request(client, pod, key, now).await.map_err(NoToken),
     }
 }
 
-async fn request(client: &Client, pod: &Pod, key: &TokenKey, now: Timestamp) -> Result<Token, String> {
+async fn request(client: &Client, pod: &Pod, key: &TokenKey, now: Timestamp) -> Result<Token, TokenRequestError> {
     let response = issue(client, pod, key).await?;
     // The server may shorten the lifetime. Unlike the time of expiry, it does not depend on the server's clock.
     let seconds = response.spec.and_then(|spec| spec.expiration_seconds).unwrap_or(key.seconds);
-    Ok(Token::new(response.status.and_then(|status| status.token).ok_or("the response has no token")?, now, seconds))
+    let text = response.status.and_then(|status| status.token).ok_or(TokenRequestError::EmptyResponse)?;
+    Ok(Token::new(text, now, seconds))
 }
 
 /// Asks the API server for a new token that ends with the pod.
 ///
 /// # Errors
-/// Why there is none.
-pub async fn issue(client: &Client, pod: &Pod, key: &TokenKey) -> Result<TokenRequest, String> {
+/// If the request fails or times out.
+pub async fn issue(client: &Client, pod: &Pod, key: &TokenKey) -> Result<TokenRequest, TokenRequestError> {
     let accounts: Api<ServiceAccount> = Api::namespaced(client.clone(), pod.metadata.namespace.as_deref().unwrap_or_default());
     let spec = spec(pod);
     let options = PostParams::default();
@@ -90,9 +110,8 @@ pub async fn issue(client: &Client, pod: &Pod, key: &TokenKey) -> Result<TokenRe
         ..TokenRequest::default()
     };
     let requesting = accounts.create_token_request(spec.service_account_name.as_deref().unwrap_or("default"), &options, &request);
-    let response =
-        tokio::time::timeout(REQUEST_TIMEOUT, requesting).await.map_err(|_| "the API server did not respond in time")?;
-    response.map_err(|error| error.to_string())
+    let response = tokio::time::timeout(REQUEST_TIMEOUT, requesting).await.map_err(|_| TokenRequestError::Timeout)?;
+    response.map_err(|error| TokenRequestError::Api { message: error.to_string() })
 }
 
 #[cfg(test)]

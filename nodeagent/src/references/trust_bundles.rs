@@ -14,16 +14,34 @@ use trireme_x509::pem;
 
 type Bundle = Object<v1beta1::ClusterTrustBundleSpec, NotUsed>;
 
+/// Why a projection has no content.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum TrustBundleError {
+    /// The request failed, so it is unknown which bundles exist.
+    #[error("failed to get ClusterTrustBundles: {message}")]
+    Api { message: String },
+    #[error("while getting ClusterTrustBundle: clustertrustbundle.certificates.k8s.io {name:?} not found")]
+    NotFound { name: String },
+    #[error("combination of signerName and labelSelector matched zero ClusterTrustBundles")]
+    NoMatch,
+}
+
+impl From<kube::Error> for TrustBundleError {
+    fn from(error: kube::Error) -> Self {
+        Self::Api { message: error.to_string() }
+    }
+}
+
 /// k8s-openapi has only the beta version of these kinds, whose fields are the same.
 pub fn stable_version<Kind: kube::Resource<DynamicType = ()>>() -> ApiResource {
     ApiResource { version: "v1".to_owned(), api_version: "certificates.k8s.io/v1".to_owned(), ..ApiResource::erase::<Kind>(&()) }
 }
 
-/// The content of the file, or why the projection has none.
+/// Returns the content of the projection's file, in PEM.
 ///
 /// # Errors
-/// If the API server has not responded with the bundles.
-pub async fn fetch(client: &Client, source: &ClusterTrustBundleProjection) -> kube::Result<Result<String, String>> {
+/// If the API server does not return the bundles, or if a projection that is not optional selects none.
+pub async fn fetch(client: &Client, source: &ClusterTrustBundleProjection) -> Result<String, TrustBundleError> {
     let api: Api<Bundle> = Api::all_with(client.clone(), &stable_version::<v1beta1::ClusterTrustBundle>());
     let selector = source.label_selector.as_ref().and_then(|selector| LabelSelector::from_json(&json!(selector)).ok());
     let bundles = match (&source.name, &source.signer_name, selector) {
@@ -36,12 +54,12 @@ pub async fn fetch(client: &Client, source: &ClusterTrustBundleProjection) -> ku
         _ => Vec::new(),
     };
     if bundles.is_empty() && source.optional != Some(true) {
-        return Ok(Err(match &source.name {
-            Some(name) => format!("while getting ClusterTrustBundle: clustertrustbundle.certificates.k8s.io {name:?} not found"),
-            None => "combination of signerName and labelSelector matched zero ClusterTrustBundles".to_owned(),
-        }));
+        return Err(match &source.name {
+            Some(name) => TrustBundleError::NotFound { name: name.clone() },
+            None => TrustBundleError::NoMatch,
+        });
     }
     // Sorted, so that the file changes only when the set of certificates does.
     let certificates: BTreeSet<_> = bundles.iter().flat_map(|bundle| pem::certificates(&bundle.spec.trust_bundle)).collect();
-    Ok(Ok(certificates.iter().map(|der| pem::encode(pem::CERTIFICATE, der)).collect()))
+    Ok(certificates.iter().map(|der| pem::encode(pem::CERTIFICATE, der)).collect())
 }

@@ -41,7 +41,11 @@ pub fn matching<'a, T>(entries: &'a BTreeMap<String, T>, image: &ImageReference)
 }
 
 fn split_port(registry: &str) -> (&str, &str) {
-    registry.rsplit_once(':').filter(|_| !registry.ends_with(']')).unwrap_or((registry, ""))
+    // The colons of an IPv6 address in brackets do not start a port.
+    if registry.ends_with(']') {
+        return (registry, "");
+    }
+    registry.rsplit_once(':').unwrap_or((registry, ""))
 }
 
 fn matches_label(pattern: &str, label: &str) -> bool {

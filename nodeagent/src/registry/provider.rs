@@ -20,6 +20,7 @@ use tokio::{
 };
 use trireme_containers::image::ImageReference;
 
+pub use super::provider_config::ProviderConfigError;
 use super::{
     login::{Login, Owner},
     pattern::{ImagePattern, matching},
@@ -74,9 +75,11 @@ struct Caller {
 }
 
 impl CredentialProvider {
+    /// Loads the providers from a file or a directory.
+    ///
     /// # Errors
     /// If the configuration is invalid, or one of its programs is not in the directory `programs`.
-    pub fn load_all(configuration: &Path, programs: &Path) -> Result<Vec<Self>, String> {
+    pub fn load_all(configuration: &Path, programs: &Path) -> Result<Vec<Self>, ProviderConfigError> {
         let provider = |config: ProviderConfig| Self { program: programs.join(&config.name), config, cache: Mutex::default() };
         Ok(provider_config::load(configuration, programs)?.into_iter().map(provider).collect())
     }

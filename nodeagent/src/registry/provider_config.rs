@@ -1,11 +1,40 @@
 //! The kubelet's `CredentialProviderConfig`.
 
-use std::{collections::HashSet, fs, os::unix::fs::PermissionsExt, path::Path};
+use std::{
+    collections::HashSet,
+    fs, io,
+    os::unix::fs::PermissionsExt,
+    path::{Path, PathBuf},
+};
 
 use jiff::SignedDuration;
 use serde::Deserialize;
+use trireme_text::yaml;
 
 use crate::volume::names_in;
+
+/// Why the credential providers cannot be loaded.
+#[derive(Debug, thiserror::Error)]
+pub enum ProviderConfigError {
+    #[error("{0}")]
+    ListDirectory(io::Error),
+    #[error("{}: {cause}", .file.display())]
+    Read { file: PathBuf, cause: io::Error },
+    #[error("{}: {cause}", .file.display())]
+    Parse { file: PathBuf, cause: yaml::Error },
+    #[error("{}: this is not a CredentialProviderConfig of kubelet.config.k8s.io/v1", .file.display())]
+    WrongKind { file: PathBuf },
+    #[error("provider {name:?}: {problem}")]
+    InvalidProvider { name: String, problem: &'static str },
+    #[error("{} has no providers", .path.display())]
+    NoProviders { path: PathBuf },
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{text:?} is not a duration such as 12h")]
+pub struct InvalidDuration {
+    text: String,
+}
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -62,44 +91,44 @@ pub enum CacheType {
 pub struct CacheDuration(pub SignedDuration);
 
 impl TryFrom<String> for CacheDuration {
-    type Error = String;
+    type Error = InvalidDuration;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self, InvalidDuration> {
         let parsed = if text == "0" { Some(SignedDuration::ZERO) } else { text.parse().ok() };
-        parsed
-            .filter(|duration| !duration.is_negative())
-            .map(Self)
-            .ok_or_else(|| format!("{text:?} is not a duration such as 12h"))
+        parsed.filter(|duration| !duration.is_negative()).map(Self).ok_or(InvalidDuration { text })
     }
 }
 
 /// Reads a file, or the JSON and YAML files of a directory in the order of their names.
-pub fn load(path: &Path, programs: &Path) -> Result<Vec<ProviderConfig>, String> {
+pub fn load(path: &Path, programs: &Path) -> Result<Vec<ProviderConfig>, ProviderConfigError> {
     let mut files = vec![path.to_owned()];
     if path.is_dir() {
-        files = names_in(path).map_err(|error| error.to_string())?.iter().map(|name| path.join(name)).collect();
-        files.retain(|file| file.extension().is_some_and(|ending| ending == "json" || ending == "yaml" || ending == "yml"));
+        files = names_in(path).map_err(ProviderConfigError::ListDirectory)?.iter().map(|name| path.join(name)).collect();
+        files.retain(|file| {
+            file.extension().is_some_and(|extension| extension == "json" || extension == "yaml" || extension == "yml")
+        });
         files.sort();
     }
     let mut providers = Vec::new();
     for file in files {
-        providers.extend(read(&file).map_err(|error| format!("{}: {error}", file.display()))?);
+        providers.extend(read(&file)?);
     }
     let mut names = HashSet::new();
     for provider in &providers {
         let problem = if names.insert(&provider.name) { provider.problem(programs) } else { Some("the name is used twice") };
         if let Some(problem) = problem {
-            return Err(format!("provider {:?}: {problem}", provider.name));
+            return Err(ProviderConfigError::InvalidProvider { name: provider.name.clone(), problem });
         }
     }
-    if providers.is_empty() { Err(format!("{} has no providers", path.display())) } else { Ok(providers) }
+    if providers.is_empty() { Err(ProviderConfigError::NoProviders { path: path.to_owned() }) } else { Ok(providers) }
 }
 
-fn read(file: &Path) -> Result<Vec<ProviderConfig>, String> {
-    let text = trireme_text::read_file(file).map_err(|error| error.to_string())?;
-    let config: ConfigFile = trireme_text::yaml::from_str(&text).map_err(|error| error.to_string())?;
+fn read(file: &Path) -> Result<Vec<ProviderConfig>, ProviderConfigError> {
+    let text = trireme_text::read_file(file).map_err(|cause| ProviderConfigError::Read { file: file.to_owned(), cause })?;
+    let config: ConfigFile =
+        yaml::from_str(&text).map_err(|cause| ProviderConfigError::Parse { file: file.to_owned(), cause })?;
     if config.kind != "CredentialProviderConfig" || !is_version_of(&config.api_version, "kubelet.config.k8s.io/") {
-        return Err("this is not a CredentialProviderConfig of kubelet.config.k8s.io/v1".to_owned());
+        return Err(ProviderConfigError::WrongKind { file: file.to_owned() });
     }
     Ok(config.providers)
 }
@@ -110,18 +139,19 @@ fn is_version_of(api_version: &str, group: &str) -> bool {
 
 impl ProviderConfig {
     fn problem(&self, programs: &Path) -> Option<&'static str> {
-        let is_program = |found: fs::Metadata| found.is_file() && found.permissions().mode() & 0o111 != 0;
-        let has_audience = |token: &TokenAttributes| !token.service_account_token_audience.is_empty();
-        let rules = [
-            (!self.name.contains('/'), "the name must not contain '/'"),
-            (
-                fs::metadata(programs.join(&self.name)).is_ok_and(is_program),
-                "the provider directory has no executable with this name",
-            ),
-            (!self.match_images.is_empty(), "matchImages must not be empty"),
-            (is_version_of(&self.api_version, "credentialprovider.kubelet.k8s.io/"), "the apiVersion is not supported"),
-            (self.token_attributes.iter().all(has_audience), "serviceAccountTokenAudience must not be empty"),
-        ];
-        rules.into_iter().find(|(holds, _)| !holds).map(|(_, problem)| problem)
+        let program = fs::metadata(programs.join(&self.name));
+        if self.name.contains('/') {
+            Some("the name must not contain '/'")
+        } else if !program.is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o111 != 0) {
+            Some("the provider directory has no executable with this name")
+        } else if self.match_images.is_empty() {
+            Some("matchImages must not be empty")
+        } else if !is_version_of(&self.api_version, "credentialprovider.kubelet.k8s.io/") {
+            Some("the apiVersion is not supported")
+        } else if self.token_attributes.as_ref().is_some_and(|token| token.service_account_token_audience.is_empty()) {
+            Some("serviceAccountTokenAudience must not be empty")
+        } else {
+            None
+        }
     }
 }

@@ -71,7 +71,11 @@ impl PullRecords<'_> {
     /// After a pull that has succeeded. Also ends the attempts that were interrupted earlier.
     pub fn complete(&self, reference: &ImageReference, image: &Image, login: Option<&Login>) -> io::Result<()> {
         create(&self.0.join("pulled").join(hash(&image.id)).join(hash(&reference.name())), &grants(login))?;
-        names_in(&self.attempts(reference))?.iter().try_for_each(|name| remove_tree(&self.attempts(reference).join(name)))
+        let attempts = self.attempts(reference);
+        for name in names_in(&attempts)? {
+            remove_tree(&attempts.join(name))?;
+        }
+        Ok(())
     }
 
     /// An image that is pulled by its digest does not get the tag of the reference.
@@ -95,8 +99,13 @@ fn grants(login: Option<&Login>) -> Vec<String> {
 /// The files must survive every power failure that the image survives.
 fn create(dir: &Path, names: &[String]) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-    names.iter().try_for_each(|name| File::create(dir.join(name)).map(drop))?;
-    dir.ancestors().take(4).try_for_each(|dir| File::open(dir)?.sync_all())
+    for name in names {
+        File::create(dir.join(name))?;
+    }
+    for dir in dir.ancestors().take(4) {
+        File::open(dir)?.sync_all()?;
+    }
+    Ok(())
 }
 
 fn hash(text: &str) -> String {

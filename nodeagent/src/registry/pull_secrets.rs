@@ -1,4 +1,4 @@
-//! The credentials in a pod's `imagePullSecrets`. The API server has already added those of its service account.
+//! The credentials in a pod's `imagePullSecrets`. The API server has already added the service account's pull secrets.
 
 use std::{
     collections::{BTreeMap, HashSet},

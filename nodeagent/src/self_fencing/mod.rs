@@ -21,7 +21,7 @@ use trireme_controlloop::EventKind;
 use crate::{
     context::AgentContext,
     fence::{Fence, WatchdogError},
-    pod::desired::{Ending, SELF_FENCED},
+    pod::desired::{KillRequest, SELF_FENCED},
 };
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -48,7 +48,7 @@ async fn enforce_lease(agent: &AgentContext, fence: &Fence) {
     loop {
         sleep(CHECK_INTERVAL).await;
         // A pod that an earlier agent has started is guarded before this becomes true.
-        let knows_all_pods = agent.ledger.complete.is_cancelled();
+        let knows_all_pods = agent.ledger.initial_pods_counted.is_set();
         let pods = fence.update_watchdog(knows_all_pods, |uid| can_write(agent, uid));
         let has_lease_ended = fence.lease_end().is_some() && !fence.holds_lease();
         if !has_lease_ended || pods.is_empty() {
@@ -73,12 +73,12 @@ fn can_write(agent: &AgentContext, uid: &str) -> bool {
 
 fn stop_pod(agent: &AgentContext, uid: &str) {
     const MESSAGE: &str = "Pod was stopped because its node was cut off from the cluster.";
-    let ending = Ending {
+    let kill_request = KillRequest {
         reason: SELF_FENCED,
         message: MESSAGE.to_owned(),
         max_grace: Duration::ZERO,
         disruption: Some(MESSAGE.to_owned()),
     };
     // `can_write` notices when it has stopped.
-    drop(agent.ledger.end(uid, ending));
+    drop(agent.ledger.end(uid, kill_request));
 }

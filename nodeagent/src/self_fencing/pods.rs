@@ -20,26 +20,29 @@ use crate::{context::AgentContext, fence::Fence, pod::model};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// A node cannot read Deployments, so it does not know about the `Recreate` strategy. The pod of a DaemonSet is never started on another
-/// node, and may be the driver that unmounts the volumes.
-fn has_state(pod: &Pod) -> bool {
+/// Whether the pod must never run on two nodes at once, so that this node must stop it when it loses its lease.
+///
+/// A node cannot read Deployments, so it does not know about the `Recreate` strategy. The pod of a DaemonSet is exempt: it is never
+/// started on another node, and it may be the driver that unmounts the volumes.
+fn needs_fencing(pod: &Pod) -> bool {
     let is_of_daemon_set = controller_of(&pod.metadata).is_some_and(|owner| owner.kind == "DaemonSet");
     !is_of_daemon_set && !model::has_ended(pod) && must_not_run_twice(&PodSummary::of(pod), None)
 }
 
-/// For a pod that an earlier agent has started, and that may be running.
+/// Puts a pod under the fence that an earlier agent has started, and that may be running.
 pub fn adopt(agent: &AgentContext, pod: &Pod) {
     if let Some(fence) = &agent.fence
-        && has_state(pod)
+        && needs_fencing(pod)
     {
         fence.guard(model::uid(pod));
     }
 }
 
-/// Returns when the pod may start its containers, which is never if the API no longer has it.
-pub async fn wait_until_safe(agent: &AgentContext, pod: &Pod) {
+/// Returns when the pod may start its containers. A pod that needs fencing waits until the node holds its lease, and until the API
+/// confirms that the pod still exists. If the API does not have the pod, this never returns, so the caller must cancel it.
+pub async fn wait_for_fencing_lease(agent: &AgentContext, pod: &Pod) {
     let Some(fence) = &agent.fence else { return };
-    if !has_state(pod) {
+    if !needs_fencing(pod) {
         return;
     }
     fence.wait_for_lease().await;

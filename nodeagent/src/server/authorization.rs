@@ -1,5 +1,5 @@
 //! Who may use the agent's API. As with the kubelet, a client has a certificate or a bearer token, and needs a role for a
-//! subresource of the Node. API servers and administrators get in without a review, so they also do while no master answers.
+//! subresource of the Node. API servers and administrators get in without a review, even when no master responds.
 
 use std::sync::Arc;
 

@@ -73,7 +73,9 @@ pub(super) async fn attach(
             return Err(refuse(StatusCode::INTERNAL_SERVER_ERROR, message));
         };
         // The container's settings decide, not the client, whether there is a terminal.
-        let tty = model::all_slots(&pod).iter().any(|slot| slot.name() == container && slot.container.tty == Some(true));
+        let tty = model::all_containers(&pod)
+            .iter()
+            .any(|declared| declared.name() == container && declared.container.tty == Some(true));
         let options = StreamOptions { tty, stderr: asked_for.stderr && !tty, ..asked_for };
         let agent = Arc::clone(&agent);
         let id = instance.id.clone();
@@ -104,7 +106,7 @@ fn stream_options(query: &[(String, String)]) -> Result<StreamOptions, Refusal> 
     }
 }
 
-/// Answers the request, and serves its connection in a task. At the shutdown, the client is told that the command has failed.
+/// Responds to the request, and serves its connection in a task. At the shutdown, the client is told that the command has failed.
 fn serve<Running>(
     mut request: Request,
     options: StreamOptions,

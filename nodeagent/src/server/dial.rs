@@ -23,7 +23,17 @@ use super::{host_listeners, open_streams::OpenStreams};
 use crate::{context::AgentContext, pod::model};
 
 const PROTOCOL: &str = "trireme-tcp";
-const CONNECT_LIMIT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Debug, thiserror::Error)]
+enum DialError {
+    #[error(transparent)]
+    Runtime(#[from] RuntimeError),
+    #[error("{address}:{port} does not belong to a pod of this node")]
+    NotAPod { address: IpAddr, port: u16 },
+    #[error("failed to connect to {address}:{port}: {cause}")]
+    Connect { address: IpAddr, port: u16, cause: io::Error },
+}
 
 pub(super) async fn dial(
     State(agent): State<Arc<AgentContext>>,
@@ -36,7 +46,7 @@ pub(super) async fn dial(
             return Err(refuse(StatusCode::BAD_REQUEST, "Upgrade request required"));
         }
         let slot = streams.for_master()?;
-        let pod = connect(&agent, address, port).await.map_err(|message| refuse(StatusCode::BAD_GATEWAY, message))?;
+        let pod = connect(&agent, address, port).await.map_err(|error| refuse(StatusCode::BAD_GATEWAY, error.to_string()))?;
         let upgrade = hyper::upgrade::on(&mut request);
         let shutdown = slot.shutdown.clone();
         let connection = async move { splice(upgraded(upgrade).await?, pod).await };
@@ -48,39 +58,39 @@ pub(super) async fn dial(
     response.unwrap_or_else(|refusal| refusal.map(Body::from))
 }
 
-async fn connect(agent: &AgentContext, address: IpAddr, port: u16) -> Result<TcpConnection, String> {
+async fn connect(agent: &AgentContext, address: IpAddr, port: u16) -> Result<TcpConnection, DialError> {
     let is_own = if agent.facts.node_ips.contains(&address) {
         let is_declared = agent.pods.read().values().any(|pod| is_declared_on_host(pod, port));
         is_declared || host_listeners::belong_to_pods(agent, port).await
     } else {
-        belongs_to_pod(agent, address).await.map_err(|error| error.to_string())?
+        belongs_to_pod(agent, address).await?
     };
     if !is_own {
-        return Err(format!("{address}:{port} does not belong to a pod of this node"));
+        return Err(DialError::NotAPod { address, port });
     }
-    let connected = timeout(CONNECT_LIMIT, TcpConnection::connect((address, port))).await;
-    connected
-        .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
-        .map_err(|error| format!("failed to connect to {address}:{port}: {error}"))
+    let connected = timeout(CONNECT_TIMEOUT, TcpConnection::connect((address, port))).await;
+    connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(|cause| DialError::Connect { address, port, cause })
 }
 
-/// Whether the runtime gave the address to a running pod. It takes long to ask it for all pods, so their status tells for which
-/// to ask.
+/// The pods whose addresses, as their status lists them, satisfy `is_wanted`. Pods on the node's network are left out, because
+/// some runtimes report the node's addresses for them.
+fn pods_with_addresses(agent: &AgentContext, is_wanted: impl Fn(&[PodIP]) -> bool) -> Vec<PodIdentity> {
+    let mut found = Vec::new();
+    for pod in agent.pods.read().values() {
+        let addresses = pod.status.as_ref().and_then(|status| status.pod_ips.as_deref()).unwrap_or_default();
+        if !model::host_network(pod) && is_wanted(addresses) {
+            found.push(model::identity(pod));
+        }
+    }
+    found
+}
+
+/// Whether the runtime gave the address to a running pod. Asking the runtime about every pod is slow, so the pods' statuses select
+/// the candidates.
 async fn belongs_to_pod(agent: &AgentContext, address: IpAddr) -> Result<bool, RuntimeError> {
-    // Some runtimes report the node's addresses for pods on its network.
-    let pods_with = |is_wanted: &dyn Fn(&[PodIP]) -> bool| -> Vec<PodIdentity> {
-        let has_it = |pod: &Pod| is_wanted(pod.status.as_ref().and_then(|status| status.pod_ips.as_deref()).unwrap_or_default());
-        agent
-            .pods
-            .read()
-            .values()
-            .filter(|pod| !model::host_network(pod) && has_it(pod))
-            .map(|pod| model::identity(pod))
-            .collect()
-    };
-    let mut pods = pods_with(&|addresses| addresses.iter().any(|own| own.ip.parse() == Ok(address)));
+    let mut pods = pods_with_addresses(agent, |addresses| addresses.iter().any(|own| own.ip.parse() == Ok(address)));
     // The masters may know a new pod's address before this agent sees it in the status.
-    pods.extend(pods_with(&<[PodIP]>::is_empty));
+    pods.extend(pods_with_addresses(agent, <[PodIP]>::is_empty));
     for pod in &pods {
         let (sandboxes, _) = agent.runtime.pod_state(pod).await?;
         if sandboxes.iter().any(|sandbox| sandbox.state == SandboxState::Ready && sandbox.addresses.contains(&address)) {

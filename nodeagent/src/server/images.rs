@@ -53,7 +53,7 @@ pub(super) async fn list(State(agent): State<Arc<AgentContext>>) -> HandlerResul
     respond(agent.runtime.list_images().await)
 }
 
-/// Removes the images of `?name=`, and answers with those that the node had.
+/// Removes the images of `?name=`, and responds with the images that the node had.
 pub(super) async fn remove(State(agent): State<Arc<AgentContext>>, RawQuery(query): RawQuery) -> HandlerResult {
     let removing = async {
         let mut removed = Vec::new();
@@ -71,9 +71,11 @@ pub(super) async fn remove(State(agent): State<Arc<AgentContext>>, RawQuery(quer
 /// Loads the archive in the body. `?as=` gives its image a name; otherwise `?name=` lists the names that the archive has.
 pub(super) async fn load(State(agent): State<Arc<AgentContext>>, RawQuery(query): RawQuery, body: Body) -> HandlerResult {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
-    let dir = agent.config.data_dir.as_ref().filter(|_| agent.runtime.kind() == RuntimeKind::Real);
-    let dir = dir.ok_or((StatusCode::UNPROCESSABLE_ENTITY, "its pods are simulated, and need no images".to_owned()))?;
-    let _turn = ONE_AT_A_TIME.lock().await;
+    let dir = match &agent.config.data_dir {
+        Some(dir) if agent.runtime.kind() == RuntimeKind::Real => dir,
+        _ => return Err((StatusCode::UNPROCESSABLE_ENTITY, "its pods are simulated, and need no images".to_owned())),
+    };
+    let _lock = ONE_AT_A_TIME.lock().await;
     let archive = Archive(dir.join(ARCHIVE));
     let received = receive(body, &archive.0).await;
     received.map_err(|error| (StatusCode::UNPROCESSABLE_ENTITY, format!("cannot write {}: {error}", archive.0.display())))?;
@@ -92,7 +94,7 @@ async fn receive(body: Body, path: &Path) -> io::Result<()> {
     file.flush().await
 }
 
-/// Deletes its file when it is dropped, so also when the client goes away.
+/// Deletes its file when it is dropped, even when the client goes away.
 struct Archive(PathBuf);
 
 impl Drop for Archive {

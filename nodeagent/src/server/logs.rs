@@ -46,10 +46,11 @@ async fn open_logs(
 ) -> Result<Body, Refusal> {
     let decoded: Vec<(String, String)> = decode_query(query);
     let pairs = decoded.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-    let options = LogOptions::parse(pairs, agent.clock.now()).map_err(|message| refuse(StatusCode::BAD_REQUEST, message))?;
+    let options =
+        LogOptions::parse(pairs, agent.clock.now()).map_err(|error| refuse(StatusCode::BAD_REQUEST, error.to_string()))?;
     let found = find_pod(&agent, namespace, name);
     let pod = found.ok_or_else(|| refuse(StatusCode::NOT_FOUND, format!("pod {name:?} does not exist")))?;
-    if !model::all_slots(&pod).iter().any(|slot| slot.name() == container) {
+    if !model::all_containers(&pod).iter().any(|declared| declared.name() == container) {
         return Err(refuse(StatusCode::NOT_FOUND, format!("container {container:?} not found in pod {name:?}")));
     }
     let identity = model::identity(&pod);

@@ -33,7 +33,7 @@ pub(super) async fn pods(State(agent): State<Arc<AgentContext>>) -> Response {
     pod_list(&json!(items))
 }
 
-/// What runs according to the runtime, also if the API does not know it.
+/// What runs according to the runtime, even if the API does not know it.
 pub(super) async fn running_pods(State(agent): State<Arc<AgentContext>>) -> Response {
     let containers = match agent.runtime.list_containers().await {
         Ok(containers) => containers,
@@ -85,7 +85,7 @@ pub(super) async fn probes(State(agent): State<Arc<AgentContext>>) -> Response {
     respond(&registry)
 }
 
-/// `/healthz` has one check: that the agent answers.
+/// `/healthz` has one check: that the agent responds.
 pub(super) async fn health_checks() -> Response {
     let mut registry = Registry::default();
     add_labels(&mut registry, "kubernetes_healthcheck", "1 if the health check passes", [("name", "ping"), ("type", "healthz")]);

@@ -49,16 +49,16 @@ use crate::{context::AgentContext, pod_metrics::Scraper, self_fencing::peers};
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Everybody can connect without a certificate. Such clients must not use up the agent's file descriptors.
 const CONNECTIONS_WITHOUT_CERTIFICATE_LIMIT: usize = 128;
-/// Then such a connection takes no new requests, and after the same time again it ends. Silent ones would keep their places forever.
+/// Then such a connection takes no new requests, and after the same time again it ends. Silent ones would keep their permits forever.
 const CONNECTION_WITHOUT_CERTIFICATE_AGE: Duration = Duration::from_secs(60);
 
 /// Serves until `shutdown`.
 pub async fn serve(agent: Arc<AgentContext>, listener: Listener, tls: Arc<rustls::ServerConfig>, shutdown: CancellationToken) {
     let streams = OpenStreams::new(shutdown.clone());
     let routes = router(agent, streams.clone());
-    let places = Arc::new(Semaphore::new(CONNECTIONS_WITHOUT_CERTIFICATE_LIMIT));
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_WITHOUT_CERTIFICATE_LIMIT));
     let connections = accept(listener, &shutdown, |stream, peer| {
-        connection(stream, peer, tls.clone(), routes.clone(), places.clone(), shutdown.clone())
+        connection(stream, peer, tls.clone(), routes.clone(), permits.clone(), shutdown.clone())
     });
     let connections = connections.await;
     tokio::join!(connections.drain(DRAIN_TIMEOUT), streams.drain(DRAIN_TIMEOUT));
@@ -69,12 +69,12 @@ async fn connection(
     peer: SocketAddr,
     tls: Arc<rustls::ServerConfig>,
     routes: Router,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     shutdown: CancellationToken,
 ) {
     let Some(stream) = handshake(stream, peer, tls).await else { return };
     let certificate = Identity::of_client(stream.get_ref().1);
-    let Ok(place) = certificate.is_none().then(|| places.try_acquire()).transpose() else { return };
+    let Ok(permit) = certificate.is_none().then(|| permits.try_acquire()).transpose() else { return };
     let routes = routes.layer(Extension(certificate));
     let mut builder = Builder::new(TokioExecutor::new());
     // Limits the time for the headers of a request.
@@ -83,7 +83,7 @@ async fn connection(
     tokio::pin!(serving);
     tokio::select! {
         _ = serving.as_mut() => {}
-        () = tokio::time::sleep(CONNECTION_WITHOUT_CERTIFICATE_AGE), if place.is_some() => {
+        () = tokio::time::sleep(CONNECTION_WITHOUT_CERTIFICATE_AGE), if permit.is_some() => {
             serving.as_mut().graceful_shutdown();
             let _ = tokio::time::timeout(CONNECTION_WITHOUT_CERTIFICATE_AGE, serving).await;
         }

@@ -71,7 +71,7 @@ async fn file_or_listing(agent: Arc<AgentContext>, path: String) -> io::Result<R
     }
 }
 
-/// The journal of a shared machine is not that of the node.
+/// The journal of a shared machine does not belong to the node.
 async fn logs_of_services(agent: Arc<AgentContext>, names: Vec<String>, filters: &[String]) -> io::Result<Response> {
     if agent.config.machine == Machine::Own && journal::has_services(&names).await {
         return journal::entries(&names, filters).map(plain_text);

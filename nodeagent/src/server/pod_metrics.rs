@@ -41,7 +41,7 @@ pub(super) async fn pod_metrics(
 }
 
 async fn sample(agent: &AgentContext, scraper: &Scraper, uid: &str, metric: &Metric) -> Result<Option<Sample>, BoxError> {
-    // The address of a simulated pod may be that of any real machine.
+    // The address of a simulated pod may belong to any real machine.
     if agent.runtime.kind() == RuntimeKind::Simulated {
         return Ok(None);
     }

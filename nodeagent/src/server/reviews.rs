@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_cache_drops_its_oldest_answer() {
+    fn a_full_cache_drops_its_oldest_entry() {
         let responses = Responses::default();
         let later = START + RESPONSE_LIFETIME / 2;
         responses.insert("oldest", (), START);

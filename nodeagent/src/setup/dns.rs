@@ -7,7 +7,7 @@ use trireme_containers::runtime::DnsConfig;
 
 use crate::pod::model::{self, host_network, spec};
 
-/// The limits of the C library, and those of Kubernetes for the search paths.
+/// The limits of the C library, and Kubernetes' limits for the search paths.
 const MAX_SERVERS: usize = 3;
 const MAX_SEARCHES: usize = 32;
 const MAX_SEARCH_BYTES: usize = 253;

@@ -16,20 +16,45 @@ use crate::volume::setup::PodVolumes;
 const MAX_FILE_BYTES: u64 = 1 << 20;
 const BLANKS: [char; 2] = [' ', '\t'];
 
+/// Why a `fileKeyRef` has no value. Users see the message, so it never quotes the file's content.
+#[derive(Debug, thiserror::Error)]
+pub enum EnvFileError {
+    #[error("cannot find the volume {volume:?} referenced by FileKeyRef")]
+    VolumeNotFound { volume: String },
+    #[error("couldn't parse env file {path:?} in volume {volume:?}: {cause}")]
+    Read { volume: String, path: String, cause: io::Error },
+    #[error("couldn't parse env file {path:?} in volume {volume:?}: {cause}")]
+    Parse { volume: String, path: String, cause: ParseError },
+    #[error("environment variable key {key:?} not found in file {path:?}")]
+    KeyNotFound { key: String, path: String },
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("invalid environment variable format at line {line}: {problem}")]
+pub struct ParseError {
+    line: usize,
+    problem: &'static str,
+}
+
 /// The variable's value, or `None` if it is optional and the file lacks it. Blocking.
 ///
 /// # Errors
-/// The message of `CreateContainerConfigError`. It has nothing of the file's content.
-pub fn value(volumes: &PodVolumes, selector: &FileKeySelector) -> Result<Option<String>, String> {
+/// If the file cannot be read or parsed, or lacks a variable that is not optional.
+pub fn value(volumes: &PodVolumes, selector: &FileKeySelector) -> Result<Option<String>, EnvFileError> {
     let FileKeySelector { key, path, volume_name, optional } = selector;
     let volume = volumes.get(volume_name);
-    let volume = volume.ok_or_else(|| format!("cannot find the volume {volume_name:?} referenced by FileKeyRef"))?;
-    let unreadable = |cause: String| format!("couldn't parse env file {path:?} in volume {volume_name:?}: {cause}");
-    let text = read(&volume.location.path, path).map_err(|error| unreadable(error.to_string()))?;
-    match find(&text, key).map_err(unreadable)? {
+    let volume = volume.ok_or_else(|| EnvFileError::VolumeNotFound { volume: volume_name.clone() })?;
+    let text = read(&volume.location.path, path).map_err(|cause| EnvFileError::Read {
+        volume: volume_name.clone(),
+        path: path.clone(),
+        cause,
+    })?;
+    let value =
+        find(&text, key).map_err(|cause| EnvFileError::Parse { volume: volume_name.clone(), path: path.clone(), cause })?;
+    match value {
         value if !value.is_empty() => Ok(Some(value)),
         _ if *optional == Some(true) => Ok(None),
-        _ => Err(format!("environment variable key {key:?} not found in file {path:?}")),
+        _ => Err(EnvFileError::KeyNotFound { key: key.clone(), path: path.clone() }),
     }
 }
 
@@ -47,10 +72,10 @@ fn read(volume: &Path, path: &str) -> io::Result<String> {
 }
 
 /// The first value of the key, or the empty text. Only the lines up to it must be valid.
-fn find(text: &str, key: &str) -> Result<String, String> {
+fn find(text: &str, key: &str) -> Result<String, ParseError> {
     let mut lines = text.lines().zip(1..);
     while let Some((line, number)) = lines.next() {
-        let invalid = |why: &str| format!("invalid environment variable format at line {number}: {why}");
+        let invalid = |problem| ParseError { line: number, problem };
         let line = line.trim_start_matches(BLANKS);
         if line.is_empty() || line.starts_with('#') {
             continue;
@@ -108,7 +133,7 @@ mod tests {
         ] {
             let expected =
                 expected.map(str::to_owned).map_err(|end| format!("invalid environment variable format at line {end}"));
-            assert_eq!(find(text, "K"), expected, "{text}");
+            assert_eq!(find(text, "K").map_err(|error| error.to_string()), expected, "{text}");
         }
     }
 
@@ -123,7 +148,7 @@ mod tests {
         symlink(dir.path().join("env"), volume.join("absolute")).unwrap();
         nix::unistd::mkfifo(&volume.join("fifo"), nix::sys::stat::Mode::S_IRWXU).unwrap();
         assert_eq!(read(&volume, "up").unwrap(), "inside");
-        assert!(read(&volume, "absolute").is_err());
-        assert!(read(&volume, "fifo").is_err());
+        assert_eq!(read(&volume, "absolute").unwrap_err().kind(), io::ErrorKind::NotFound);
+        assert!(read(&volume, "fifo").unwrap_err().to_string().starts_with("it must be a regular file"));
     }
 }

@@ -4,32 +4,48 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Container, EnvVarSource};
 
-use super::env_file;
+use super::env_file::{self, EnvFileError};
 use crate::{
-    pod::{downward_api::DownwardApi, expansion::expand},
-    references::objects::{Content, ReferencedData},
+    pod::{
+        downward_api::{DownwardApi, DownwardApiError},
+        expansion::expand,
+    },
+    references::objects::{Content, ContentKind, ReferencedData},
     volume::setup::PodVolumes,
 };
 
-/// Returns the variables in the order in which they are set. A variable may refer to earlier ones and to those of `services`. The
-/// container's own variables override those of `services`.
+/// Why a variable has no value. The messages are the kubelet's.
+#[derive(Debug, thiserror::Error)]
+pub enum EnvironmentError {
+    #[error("{} {name:?} not found", .kind.lowercase())]
+    ObjectNotFound { kind: ContentKind, name: String },
+    #[error("couldn't find key {key} in {kind:?} {namespace}/{name}")]
+    KeyNotFound { kind: ContentKind, namespace: String, name: String, key: String },
+    #[error(transparent)]
+    DownwardApi(#[from] DownwardApiError),
+    #[error(transparent)]
+    EnvFile(#[from] EnvFileError),
+}
+
+/// Returns the variables in the order in which they are set. A variable may refer to earlier ones and to `services`. The
+/// container's own variables override `services`.
 ///
 /// # Errors
-/// The message of `CreateContainerConfigError`.
+/// If the source of a variable is missing or invalid, and is not optional.
 pub fn environment(
     container: &Container,
     downward: DownwardApi<'_>,
     referenced: &ReferencedData,
     services: &BTreeMap<String, String>,
     volumes: &PodVolumes,
-) -> Result<Vec<(String, String)>, String> {
+) -> Result<Vec<(String, String)>, EnvironmentError> {
     let mut variables = Variables::default();
     for source in container.env_from.iter().flatten() {
         let prefix = source.prefix.as_deref().unwrap_or_default();
         let (found, optional, kind, name) = if let Some(reference) = &source.config_map_ref {
-            (referenced.config_map_texts(&reference.name), reference.optional, "configmap", &reference.name)
+            (referenced.config_map_texts(&reference.name), reference.optional, ContentKind::ConfigMap, &reference.name)
         } else if let Some(reference) = &source.secret_ref {
-            (referenced.secret(&reference.name), reference.optional, "secret", &reference.name)
+            (referenced.secret(&reference.name), reference.optional, ContentKind::Secret, &reference.name)
         } else {
             continue;
         };
@@ -40,7 +56,7 @@ pub fn environment(
                 }
             }
             None if optional == Some(true) => {}
-            None => return Err(format!("{kind} {name:?} not found")),
+            None => return Err(EnvironmentError::ObjectNotFound { kind, name: name.clone() }),
         }
     }
     for variable in container.env.iter().flatten() {
@@ -69,56 +85,56 @@ fn from_source(
     container: &Container,
     downward: DownwardApi<'_>,
     referenced: &ReferencedData,
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, EnvironmentError> {
     let namespace = downward.pod.metadata.namespace.as_deref().unwrap_or_default();
     if let Some(field) = &from.field_ref {
-        return downward.field(&field.field_path).map(Some);
+        return Ok(Some(downward.field(&field.field_path)?));
     }
     if let Some(resource) = &from.resource_field_ref {
-        return downward.resource(resource, Some(container)).map(Some);
+        return Ok(Some(downward.resource(resource, Some(container))?));
     }
     if let Some(reference) = &from.config_map_key_ref {
         let optional = reference.optional == Some(true);
-        return value_of_key(
-            referenced.config_map_texts(&reference.name),
-            &reference.name,
-            &reference.key,
-            optional,
-            ("configmap", "ConfigMap"),
-            namespace,
-        );
+        let wanted =
+            KeyReference { kind: ContentKind::ConfigMap, namespace, name: &reference.name, key: &reference.key, optional };
+        return wanted.value_in(referenced.config_map_texts(&reference.name));
     }
     if let Some(reference) = &from.secret_key_ref {
         let optional = reference.optional == Some(true);
-        return value_of_key(
-            referenced.secret(&reference.name),
-            &reference.name,
-            &reference.key,
-            optional,
-            ("secret", "Secret"),
-            namespace,
-        );
+        let wanted = KeyReference { kind: ContentKind::Secret, namespace, name: &reference.name, key: &reference.key, optional };
+        return wanted.value_in(referenced.secret(&reference.name));
     }
     // The API has dropped a source whose feature is off.
     Ok(Some(String::new()))
 }
 
-fn value_of_key(
-    object: Option<Content>,
-    name: &str,
-    key: &str,
+/// A `configMapKeyRef` or a `secretKeyRef`.
+struct KeyReference<'a> {
+    kind: ContentKind,
+    namespace: &'a str,
+    name: &'a str,
+    key: &'a str,
     optional: bool,
-    (lower, kind): (&str, &str),
-    namespace: &str,
-) -> Result<Option<String>, String> {
-    match object {
-        None if optional => Ok(None),
-        None => Err(format!("{lower} {name:?} not found")),
-        Some(content) => match content.get(key) {
-            Some(value) => Ok(Some(String::from_utf8_lossy(value).into_owned())),
+}
+
+impl KeyReference<'_> {
+    /// `content` is `None` if the ConfigMap or Secret does not exist.
+    fn value_in(self, content: Option<Content>) -> Result<Option<String>, EnvironmentError> {
+        let Self { kind, namespace, name, key, optional } = self;
+        match content {
             None if optional => Ok(None),
-            None => Err(format!("couldn't find key {key} in {kind} {namespace}/{name}")),
-        },
+            None => Err(EnvironmentError::ObjectNotFound { kind, name: name.to_owned() }),
+            Some(content) => match content.get(key) {
+                Some(value) => Ok(Some(String::from_utf8_lossy(value).into_owned())),
+                None if optional => Ok(None),
+                None => Err(EnvironmentError::KeyNotFound {
+                    kind,
+                    namespace: namespace.to_owned(),
+                    name: name.to_owned(),
+                    key: key.to_owned(),
+                }),
+            },
+        }
     }
 }
 
@@ -150,11 +166,11 @@ mod tests {
     use super::*;
     use crate::capacity::allocatable::Capacity;
 
-    fn resolve(container: Value) -> Result<Vec<(String, String)>, String> {
+    fn resolve(container: Value) -> Result<Vec<(String, String)>, EnvironmentError> {
         resolve_with(container, &[])
     }
 
-    fn resolve_with(container: Value, services: &[(&str, &str)]) -> Result<Vec<(String, String)>, String> {
+    fn resolve_with(container: Value, services: &[(&str, &str)]) -> Result<Vec<(String, String)>, EnvironmentError> {
         let mut container = container;
         container["name"] = json!("c");
         let pod: Pod = serde_json::from_value(json!({
@@ -176,14 +192,14 @@ mod tests {
         environment(&pod.spec.as_ref().unwrap().containers[0], downward, &referenced, &services, &PodVolumes::new())
     }
 
-    fn pairs(list: &[(&str, &str)]) -> Result<Vec<(String, String)>, String> {
-        Ok(list.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect())
+    fn pairs(list: &[(&str, &str)]) -> Vec<(String, String)> {
+        list.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
     }
 
     #[test]
     fn variables_can_refer_to_earlier_ones() {
         let env = json!([{ "name": "A", "value": "1" }, { "name": "B", "value": "$(A)$(C)" }, { "name": "C", "value": "3" }]);
-        assert_eq!(resolve(json!({ "env": env })), pairs(&[("A", "1"), ("B", "1$(C)"), ("C", "3")]));
+        assert_eq!(resolve(json!({ "env": env })).unwrap(), pairs(&[("A", "1"), ("B", "1$(C)"), ("C", "3")]));
     }
 
     #[test]
@@ -191,7 +207,7 @@ mod tests {
         let services = [("A_SERVICE_HOST", "10.96.0.1"), ("B_SERVICE_HOST", "10.96.0.2")];
         let env = json!([{ "name": "URL", "value": "http://$(A_SERVICE_HOST)" }, { "name": "B_SERVICE_HOST", "value": "own" }]);
         assert_eq!(
-            resolve_with(json!({ "env": env }), &services),
+            resolve_with(json!({ "env": env }), &services).unwrap(),
             pairs(&[("URL", "http://10.96.0.1"), ("B_SERVICE_HOST", "own"), ("A_SERVICE_HOST", "10.96.0.1")])
         );
     }
@@ -205,7 +221,10 @@ mod tests {
             { "name": "P", "valueFrom": { "secretKeyRef": { "name": "s", "key": "password" } } },
             { "name": "O", "valueFrom": { "secretKeyRef": { "name": "s", "key": "none", "optional": true } } },
         ]);
-        assert_eq!(resolve(json!({ "env": env })), pairs(&[("NAME", "web"), ("IP", "10.0.0.7"), ("A", "1"), ("P", "x")]));
+        assert_eq!(
+            resolve(json!({ "env": env })).unwrap(),
+            pairs(&[("NAME", "web"), ("IP", "10.0.0.7"), ("A", "1"), ("P", "x")])
+        );
     }
 
     #[test]
@@ -215,17 +234,17 @@ mod tests {
                 { "configMapRef": { "name": "gone", "optional": true } }],
             "env": [{ "name": "P_a", "value": "own" }],
         });
-        assert_eq!(resolve(container), pairs(&[("P_a", "own"), ("P_b", "2")]));
+        assert_eq!(resolve(container).unwrap(), pairs(&[("P_a", "own"), ("P_b", "2")]));
     }
 
     #[test]
     fn missing_references_have_the_kubelets_messages() {
-        let from = |source: Value| resolve(json!({ "env": [{ "name": "X", "valueFrom": source }] })).unwrap_err();
+        let from = |source: Value| resolve(json!({ "env": [{ "name": "X", "valueFrom": source }] })).unwrap_err().to_string();
         assert_eq!(from(json!({ "configMapKeyRef": { "name": "gone", "key": "k" } })), "configmap \"gone\" not found");
         assert_eq!(from(json!({ "secretKeyRef": { "name": "none", "key": "k" } })), "secret \"none\" not found");
         assert_eq!(from(json!({ "configMapKeyRef": { "name": "cm", "key": "k" } })), "couldn't find key k in ConfigMap ns/cm");
         assert_eq!(from(json!({ "secretKeyRef": { "name": "s", "key": "k" } })), "couldn't find key k in Secret ns/s");
         let whole = resolve(json!({ "envFrom": [{ "secretRef": { "name": "none" } }] }));
-        assert_eq!(whole.unwrap_err(), "secret \"none\" not found");
+        assert_eq!(whole.unwrap_err().to_string(), "secret \"none\" not found");
     }
 }

@@ -11,6 +11,16 @@ const MAX_HOSTNAME: usize = 63;
 /// The kernel's limit for the name of a machine.
 const MAX_KERNEL_HOSTNAME: usize = 64;
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "failed to construct FQDN from pod hostname and cluster domain, FQDN {fqdn} is too long ({MAX_KERNEL_HOSTNAME} characters is \
+     the max, {} characters requested)",
+    .fqdn.len()
+)]
+pub struct HostnameTooLong {
+    fqdn: String,
+}
+
 /// The pod's host name.
 pub fn hostname(pod: &Pod) -> String {
     let spec = spec(pod);
@@ -21,7 +31,7 @@ pub fn hostname(pod: &Pod) -> String {
     short.trim_end_matches(['-', '.']).to_owned()
 }
 
-/// The pod's full name, if it has a `subdomain`: that of an endpoint of a headless Service.
+/// The pod's full name, if it has a `subdomain`. It is the name of an endpoint of a headless Service.
 fn full_name(pod: &Pod, cluster_domain: &str) -> Option<String> {
     let spec = spec(pod);
     let subdomain = spec.subdomain.as_deref().filter(|subdomain| !subdomain.is_empty() && spec.hostname_override.is_none())?;
@@ -32,16 +42,15 @@ fn full_name(pod: &Pod, cluster_domain: &str) -> Option<String> {
 /// What `hostname` prints in the pod: with `setHostnameAsFQDN`, the full name (`GetNodenameForKernel`).
 ///
 /// # Errors
-/// The kubelet's message, if the full name is too long.
-pub fn kernel_hostname(pod: &Pod, cluster_domain: &str) -> Result<String, String> {
-    match full_name(pod, cluster_domain).filter(|_| spec(pod).set_hostname_as_fqdn == Some(true)) {
+/// If the full name is too long.
+pub fn kernel_hostname(pod: &Pod, cluster_domain: &str) -> Result<String, HostnameTooLong> {
+    if spec(pod).set_hostname_as_fqdn != Some(true) {
+        return Ok(hostname(pod));
+    }
+    match full_name(pod, cluster_domain) {
         None => Ok(hostname(pod)),
         Some(name) if name.len() <= MAX_KERNEL_HOSTNAME => Ok(name),
-        Some(name) => Err(format!(
-            "failed to construct FQDN from pod hostname and cluster domain, FQDN {name} is too long ({MAX_KERNEL_HOSTNAME} characters is \
-             the max, {} characters requested)",
-            name.len()
-        )),
+        Some(fqdn) => Err(HostnameTooLong { fqdn }),
     }
 }
 
@@ -132,7 +141,7 @@ mod tests {
         assert_eq!(name(json!({ "subdomain": "sub" })), Ok("web".to_owned()));
         assert_eq!(name(json!({ "setHostnameAsFQDN": true })), Ok("web".to_owned()));
         let long = json!({ "hostname": "a".repeat(40), "subdomain": "sub", "setHostnameAsFQDN": true });
-        assert!(name(long).unwrap_err().ends_with("is too long (64 characters is the max, 65 characters requested)"));
+        assert!(name(long).unwrap_err().to_string().ends_with("is too long (64 characters is the max, 65 characters requested)"));
         let other = json!({ "hostnameOverride": "other.example.com", "subdomain": "sub" });
         assert!(content(&pod(other), &["10.0.0.7".to_owned()], "cluster.local", "").ends_with("10.0.0.7\tother.example.com\n"));
     }

@@ -19,7 +19,7 @@ use crate::{
     context::AgentContext,
     pod::{
         backoff::go_duration,
-        model::{Slot, spec},
+        model::{DeclaredContainer, spec},
         tracked::{TrackedContainer, WaitReason, Waiting},
     },
     registry::{
@@ -56,37 +56,45 @@ fn is_latest(reference: &str) -> bool {
     !last.contains('@') && last.split_once(':').is_none_or(|(_, tag)| tag == "latest")
 }
 
-/// Returns the image, and pulls it first if the policy says so.
+/// Returns the container's image, and pulls it first if the policy says so.
 ///
 /// # Errors
 /// The waiting reason and message of the container.
-pub async fn ensure(agent: &AgentContext, pod: &Pod, slot: &Slot<'_>, tracked: &mut TrackedContainer) -> Result<Image, Waiting> {
-    let reference = slot.container.image.as_deref().unwrap_or_default();
-    let policy = policy(slot.container.image_pull_policy.as_deref(), reference);
-    let image = ImageRequest { agent, pod, container: slot.name(), reference }.ensure(policy, tracked).await?;
+pub async fn ensure_container_image(
+    agent: &AgentContext,
+    pod: &Pod,
+    declared: &DeclaredContainer<'_>,
+    tracked: &mut TrackedContainer,
+) -> Result<Image, Waiting> {
+    let reference = declared.container.image.as_deref().unwrap_or_default();
+    let policy = policy(declared.container.image_pull_policy.as_deref(), reference);
+    let image = ImageRequest { agent, pod, container: declared.name(), reference }.ensure(policy, tracked).await?;
     tracked.pulls.reset();
     tracked.allowed_image = Some(image.id.clone());
     Ok(image)
 }
 
-/// Gets the images of the pod's volumes that are not mounted yet, by the names of the volumes.
+/// Returns the images of the pod's `image` volumes that are not mounted yet, by volume name. Pulls them if their policy says so.
 ///
 /// # Errors
 /// The waiting reason and message of the container.
-pub async fn ensure_for_volumes(
+pub async fn ensure_volume_images(
     agent: &AgentContext,
     pod: &Pod,
-    slot: &Slot<'_>,
+    declared: &DeclaredContainer<'_>,
     tracked: &mut TrackedContainer,
 ) -> Result<BTreeMap<String, PulledImage>, Waiting> {
     let mut images = BTreeMap::new();
     let Some(data_dir) = &agent.config.data_dir else { return Ok(images) };
     let uid = pod.metadata.uid.as_deref().unwrap_or_default();
     for volume in spec(pod).volumes.iter().flatten() {
-        let Some(source) = volume.image.as_ref().filter(|_| is_missing(data_dir, uid, &volume.name)) else { continue };
+        let Some(source) = &volume.image else { continue };
+        if !is_missing(data_dir, uid, &volume.name) {
+            continue;
+        }
         let reference = source.reference.as_deref().unwrap_or_default();
         let policy = policy(source.pull_policy.as_deref(), reference);
-        let image = ImageRequest { agent, pod, container: slot.name(), reference }.ensure(policy, tracked).await?;
+        let image = ImageRequest { agent, pod, container: declared.name(), reference }.ensure(policy, tracked).await?;
         images.insert(volume.name.clone(), PulledImage { runtime: Arc::clone(&agent.runtime), id: image.id });
     }
     Ok(images)
@@ -123,7 +131,8 @@ impl ImageRequest<'_> {
         if let Some(image) = &present {
             self.agent.pulled_images.mark_used(&image.id);
         }
-        if let Some(image) = present.filter(|_| policy != PullPolicy::Always)
+        if let Some(image) = present
+            && policy != PullPolicy::Always
             && (tracked.allowed_image.as_ref() == Some(&image.id) || self.may_use(&image).await)
         {
             let message = format!("Container image {reference:?} already present on machine and can be accessed by the pod");
@@ -231,7 +240,7 @@ impl ImageRequest<'_> {
         Ok(image)
     }
 
-    /// Those of the pod's Secrets, then those of the node's providers.
+    /// The logins from the pod's Secrets, followed by the logins from the node's credential providers.
     async fn logins(&self, image: &ImageReference) -> Vec<Login> {
         let Self { agent, pod, .. } = *self;
         let (mut logins, unreadable) = pull_secrets::fetch(&agent.client, pod, image).await;
@@ -248,7 +257,10 @@ impl ImageRequest<'_> {
     }
 
     fn records(&self) -> Option<PullRecords<'_>> {
-        self.agent.config.pull_records.as_deref().filter(|_| self.agent.runtime.kind() == RuntimeKind::Real).map(PullRecords)
+        match self.agent.runtime.kind() {
+            RuntimeKind::Real => self.agent.config.pull_records.as_deref().map(PullRecords),
+            RuntimeKind::Simulated => None,
+        }
     }
 
     async fn change_records(

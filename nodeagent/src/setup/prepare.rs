@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use k8s_openapi::api::core::v1::{Container, ContainerPort, Pod, VolumeDevice, VolumeMount};
+use k8s_openapi::api::core::v1::{Container, ContainerPort, Pod, VolumeMount};
 use trireme_containers::{
     resolv_conf::read_resolv_conf,
     runtime::{
@@ -18,7 +18,12 @@ use trireme_containers::{
 };
 use trireme_controlloop::EventKind;
 
-use super::{bandwidth, dns, dns::PodDns, environment::environment, hosts, user_namespace};
+use super::{
+    bandwidth, dns,
+    dns::PodDns,
+    environment::{EnvironmentError, environment},
+    hosts, user_namespace,
+};
 use crate::{
     capacity::machine::Machine,
     context::AgentContext,
@@ -26,21 +31,23 @@ use crate::{
     log,
     pod::{
         downward_api::DownwardApi,
-        expansion::{expand, expand_completely},
+        expansion::{MissingVariables, expand, expand_completely},
         model,
-        model::{Role, Slot},
+        model::{DeclaredContainer, Role},
         observed::ObservedPod,
         qos::qos_class,
-        resources, security,
+        resources,
+        security::{self, NonRootError, RecursiveReadOnlyUnsupported},
     },
     references::{objects::ReferencedData, services::Services},
     volume::{
-        HOSTS_FILE, TERMINATION_LOGS, nested,
+        HOSTS_FILE, TERMINATION_LOGS,
+        nested::{self, MountPointError},
         plugin::{FetchedSources, VolumeContext},
         pod_directory, pods_directory,
         record::{Location, PROJECTED},
         setup::{PodVolumes, VolumeError, VolumeReport},
-        subpath,
+        subpath::{self, SubPathError},
     },
 };
 
@@ -50,8 +57,11 @@ pub fn sandbox_config(agent: &AgentContext, pod: &Pod, attempt: u32) -> SandboxC
     let identity = model::identity(pod);
     let class = qos_class(pod).cgroup_parent().map(|class| format!("{class}/")).unwrap_or_default();
     let sysctls = spec.security_context.as_ref().and_then(|context| context.sysctls.as_deref()).unwrap_or_default();
-    let ports = model::all_slots(pod).into_iter().flat_map(|slot| slot.container.ports.clone().unwrap_or_default());
-    let users_dir = agent.config.data_dir.as_deref().filter(|_| spec.host_users == Some(false));
+    let ports = model::all_containers(pod).into_iter().flat_map(|declared| declared.container.ports.clone().unwrap_or_default());
+    let user_namespace = match &agent.config.data_dir {
+        Some(data_dir) if spec.host_users == Some(false) => user_namespace::of(data_dir, &identity.uid),
+        _ => None,
+    };
     let selinux = spec.security_context.as_ref().and_then(|context| context.se_linux_options.clone());
     SandboxConfig {
         attempt,
@@ -69,10 +79,10 @@ pub fn sandbox_config(agent: &AgentContext, pod: &Pod, attempt: u32) -> SandboxC
         cgroup_parent: format!("{class}pod{}", identity.uid),
         port_mappings: if model::host_network(pod) { Vec::new() } else { ports.filter_map(|port| port_mapping(&port)).collect() },
         // No sandbox is created for a pod with an invalid limit.
-        bandwidth: bandwidth::of(pod).unwrap_or_default(),
+        bandwidth: bandwidth::limits(pod).unwrap_or_default(),
         runtime_handler: String::new(),
         privileged: security::of_all_containers(pod).iter().any(|container| container.privileged),
-        user_namespace: users_dir.and_then(|dir| user_namespace::of(dir, &identity.uid)),
+        user_namespace,
         selinux: selinux.and_then(security::selinux_label),
         pod: identity,
         resources: resources::pod_resources(pod),
@@ -141,7 +151,10 @@ pub async fn volumes(
     fetched: FetchedSources,
 ) -> VolumeReport {
     let no_volumes = pod.spec.as_ref().and_then(|spec| spec.volumes.as_ref()).is_none_or(Vec::is_empty);
-    let Some(data_dir) = agent.config.data_dir.clone().filter(|_| !no_volumes) else { return VolumeReport::default() };
+    if no_volumes {
+        return VolumeReport::default();
+    }
+    let Some(data_dir) = agent.config.data_dir.clone() else { return VolumeReport::default() };
     let agent = Arc::clone(agent);
     let pod = Arc::clone(pod);
     let referenced = Arc::clone(referenced);
@@ -159,9 +172,13 @@ pub async fn volumes(
         };
         setup.set_up_all(spec.volumes.as_deref().unwrap_or_default())
     };
-    let failure =
-        |message| VolumeReport { failures: vec![VolumeError { volume: String::new(), message }], ..VolumeReport::default() };
-    trireme_system::spawn_blocking(work).await.unwrap_or_else(|error| failure(error.to_string()))
+    match trireme_system::spawn_blocking(work).await {
+        Ok(report) => report,
+        Err(error) => {
+            let failure = VolumeError { volume: String::new(), message: error.to_string() };
+            VolumeReport { failures: vec![failure], ..VolumeReport::default() }
+        }
+    }
 }
 
 /// What the configuration of a container instance is built from.
@@ -180,37 +197,70 @@ pub struct ContainerInputs {
     pub target: Option<String>,
 }
 
-/// The configuration of a container instance. Creates the instance's hosts file and termination log.
+/// Why a container cannot be configured. The container then waits with the reason `CreateContainerConfigError` and this message.
+#[derive(Debug, thiserror::Error)]
+pub enum ContainerConfigError {
+    #[error("the pod has no such container")]
+    ContainerNotFound,
+    #[error(transparent)]
+    Environment(#[from] EnvironmentError),
+    #[error(transparent)]
+    NonRoot(#[from] NonRootError),
+    #[error("cannot find volume {volume:?} to mount into container {container:?}")]
+    VolumeNotFound { volume: String, container: String },
+    #[error("volume {volume} has volumeMode Block, but is specified in volumeMounts")]
+    BlockVolumeAsMount { volume: String },
+    #[error("volume {volume} has volumeMode Filesystem, but is specified in volumeDevices")]
+    FilesystemVolumeAsDevice { volume: String },
+    #[error(transparent)]
+    SubPathExpr(#[from] MissingVariables),
+    #[error(transparent)]
+    InvalidSubPath(SubPathError),
+    #[error("failed to prepare subPath for volumeMount {volume:?} of container {container:?}: {cause}")]
+    BindSubPath { volume: String, container: String, cause: SubPathError },
+    #[error(transparent)]
+    RecursiveReadOnly(#[from] RecursiveReadOnlyUnsupported),
+    #[error("failed to create the hosts file of container {container:?}: {cause}")]
+    HostsFile { container: String, cause: io::Error },
+    #[error("failed to create the termination log of container {container:?}: {cause}")]
+    TerminationLog { container: String, cause: io::Error },
+    #[error(transparent)]
+    NestedMountPoint(#[from] MountPointError),
+}
+
+/// Builds the configuration of a container instance. This also changes the disk: it binds the container's sub paths, and creates
+/// its hosts file, its termination log and the mount points of nested volumes. Blocking.
 ///
 /// # Errors
-/// The message of `CreateContainerConfigError`.
-pub fn container_config(agent: &AgentContext, from: &ContainerInputs) -> Result<ContainerConfig, String> {
-    let ContainerInputs { pod, referenced, pod_ips, .. } = from;
-    let attempt = from.attempt;
-    let slots = model::all_slots(pod);
-    let slot = slots.iter().find(|slot| slot.name() == from.container).ok_or("the pod has no such container")?;
-    let container = &*slot.container;
+/// If the spec refers to something that is missing or not allowed, or if the disk fails.
+pub fn container_config(agent: &AgentContext, inputs: &ContainerInputs) -> Result<ContainerConfig, ContainerConfigError> {
+    let ContainerInputs { pod, referenced, pod_ips, .. } = inputs;
+    let attempt = inputs.attempt;
+    let all_declared = model::all_containers(pod);
+    let declared = all_declared
+        .iter()
+        .find(|declared| declared.name() == inputs.container)
+        .ok_or(ContainerConfigError::ContainerNotFound)?;
+    let container = &*declared.container;
     let downward = DownwardApi { pod, capacity: agent.allocatable, host_ips: &agent.facts.node_ips, pod_ips };
-    let environment = environment(container, downward, referenced, &from.services, &from.volumes)?;
+    let environment = environment(container, downward, referenced, &inputs.services, &inputs.volumes)?;
     let variables: BTreeMap<&str, &str> = environment.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
-    let expand_all = |words: &Option<Vec<String>>| -> Vec<String> {
-        words.iter().flatten().map(|word| expand(word, |name| variables.get(name).copied())).collect()
-    };
+
     let mut security = security::security(pod, container);
     if let (SeccompProfile::Localhost(profile), Some(data_dir)) = (&mut security.seccomp, &agent.config.data_dir) {
         *profile = data_dir.join("seccomp").join(&*profile);
     }
-    security.supplemental_groups.extend(from.volumes.values().filter_map(|record| record.claim.as_ref()?.group));
-    security::verify_non_root(pod, container, &security, Some(&from.image))?;
+    security.supplemental_groups.extend(inputs.volumes.values().filter_map(|record| record.claim.as_ref()?.group));
+    security::verify_non_root(pod, container, &security, Some(&inputs.image))?;
     Ok(ContainerConfig {
         name: container.name.clone(),
         attempt,
         image: container.image.clone().unwrap_or_default(),
-        command: expand_all(&container.command),
-        args: expand_all(&container.args),
+        command: expand_all(container.command.as_deref(), &variables),
+        args: expand_all(container.args.as_deref(), &variables),
         working_directory: container.working_dir.clone().filter(|dir| !dir.is_empty()),
-        mounts: mounts(agent, from, container, &variables)?,
-        devices: devices(agent, from, container)?,
+        mounts: mounts(agent, inputs, container, &variables)?,
+        devices: devices(agent, inputs, container)?,
         host_devices: Vec::new(),
         cdi_devices: Vec::new(),
         environment,
@@ -220,24 +270,28 @@ pub fn container_config(agent: &AgentContext, from: &ContainerInputs) -> Result<
         stdin_once: container.stdin_once.unwrap_or(false),
         tty: container.tty.unwrap_or(false),
         stop_signal: container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.stop_signal.clone()),
-        target_container: from.target.clone(),
+        target_container: inputs.target.clone(),
         log_path: PathBuf::from(&container.name).join(format!("{attempt}.log")),
-        labels: labels(pod, slot),
-        annotations: match slot.role {
+        labels: labels(pod, declared),
+        annotations: match declared.role {
             Role::Init => [(hollow::INIT.to_owned(), String::new())].into(),
             Role::Sidecar | Role::Regular | Role::Ephemeral => BTreeMap::new(),
         },
     })
 }
 
+fn expand_all(words: Option<&[String]>, variables: &BTreeMap<&str, &str>) -> Vec<String> {
+    words.unwrap_or_default().iter().map(|word| expand(word, |name| variables.get(name).copied())).collect()
+}
+
 /// The labels by which other tools find containers of a kubelet.
-fn labels(pod: &Pod, slot: &Slot<'_>) -> BTreeMap<String, String> {
+fn labels(pod: &Pod, declared: &DeclaredContainer<'_>) -> BTreeMap<String, String> {
     let identity = model::identity(pod);
     [
         ("io.kubernetes.pod.name", identity.name),
         ("io.kubernetes.pod.namespace", identity.namespace),
         ("io.kubernetes.pod.uid", identity.uid),
-        ("io.kubernetes.container.name", slot.name().to_owned()),
+        ("io.kubernetes.container.name", declared.name().to_owned()),
     ]
     .map(|(key, value)| (key.to_owned(), value))
     .into()
@@ -245,35 +299,36 @@ fn labels(pod: &Pod, slot: &Slot<'_>) -> BTreeMap<String, String> {
 
 fn mounts(
     agent: &AgentContext,
-    from: &ContainerInputs,
+    inputs: &ContainerInputs,
     container: &Container,
     variables: &BTreeMap<&str, &str>,
-) -> Result<Vec<Mount>, String> {
+) -> Result<Vec<Mount>, ContainerConfigError> {
     let Some(data_dir) = &agent.config.data_dir else { return Ok(Vec::new()) };
     let mut mounts = Vec::new();
     for (number, wanted) in container.volume_mounts.iter().flatten().enumerate() {
-        let record = from
-            .volumes
-            .get(&wanted.name)
-            .ok_or_else(|| format!("cannot find volume {:?} to mount into container {:?}", wanted.name, container.name))?;
+        let record = inputs.volumes.get(&wanted.name).ok_or_else(|| ContainerConfigError::VolumeNotFound {
+            volume: wanted.name.clone(),
+            container: container.name.clone(),
+        })?;
         if record.is_raw_block() {
-            return Err(format!("volume {} has volumeMode Block, but is specified in volumeMounts", wanted.name));
+            return Err(ContainerConfigError::BlockVolumeAsMount { volume: wanted.name.clone() });
         }
         let volume = &record.location.path;
         let sub_path = sub_path(wanted, variables)?;
-        sub_path.as_deref().map(subpath::verify).transpose()?;
+        if let Some(sub_path) = &sub_path {
+            subpath::verify(sub_path).map_err(ContainerConfigError::InvalidSubPath)?;
+        }
         mounts.push(Mount {
             host_path: match sub_path {
                 None => volume.clone(),
                 Some(sub_path) if agent.runtime.kind() == RuntimeKind::Simulated => volume.join(sub_path),
                 Some(sub_path) => {
-                    let uid = from.pod.metadata.uid.as_deref().unwrap_or_default();
+                    let uid = inputs.pod.metadata.uid.as_deref().unwrap_or_default();
                     let bind_path = subpath::bind_path(data_dir, uid, record.volume_name(), &container.name, number);
-                    subpath::bind(volume, &sub_path, &bind_path).map_err(|cause| {
-                        format!(
-                            "failed to prepare subPath for volumeMount {:?} of container {:?}: {cause}",
-                            wanted.name, container.name
-                        )
+                    subpath::bind(volume, &sub_path, &bind_path).map_err(|cause| ContainerConfigError::BindSubPath {
+                        volume: wanted.name.clone(),
+                        container: container.name.clone(),
+                        cause,
                     })?;
                     bind_path
                 }
@@ -290,35 +345,48 @@ fn mounts(
             },
         });
     }
-    let identity = model::identity(&from.pod);
+    let identity = model::identity(&inputs.pod);
     let dir = pod_directory(data_dir, &identity.uid);
-    let failed = |what: &str, error: io::Error| format!("failed to create the {what} of container {:?}: {error}", container.name);
-    let is_free = |path: &str, mounts: &[Mount]| !mounts.iter().any(|mount| mount.container_path == Path::new(path));
-    if is_free("/etc/hosts", &mounts) {
-        let file = hosts_file(agent, from, &dir).map_err(|error| failed("hosts file", error))?;
+    if !has_mount_at(&mounts, "/etc/hosts") {
+        let file = hosts_file(agent, inputs, &dir)
+            .map_err(|cause| ContainerConfigError::HostsFile { container: container.name.clone(), cause })?;
         mounts.push(file_mount(file, "/etc/hosts"));
     }
     let log = container.termination_message_path.as_deref().filter(|path| !path.is_empty()).unwrap_or("/dev/termination-log");
-    if is_free(log, &mounts) {
-        let file = termination_log(&dir, &container.name, from.attempt);
-        create_termination_log(&file).map_err(|error| failed("termination log", error))?;
+    if !has_mount_at(&mounts, log) {
+        let file = termination_log(&dir, &container.name, inputs.attempt);
+        create_termination_log(&file)
+            .map_err(|cause| ContainerConfigError::TerminationLog { container: container.name.clone(), cause })?;
         mounts.push(file_mount(file, log));
     }
     if agent.runtime.kind() == RuntimeKind::Real {
-        let volume_at = |position: usize| from.volumes.get(&container.volume_mounts.as_ref()?.get(position)?.name);
+        let volume_at = |position: usize| inputs.volumes.get(&container.volume_mounts.as_ref()?.get(position)?.name);
         nested::complete(&mounts, |position| volume_at(position).is_some_and(|record| record.plugin == PROJECTED))?;
     }
     Ok(mounts)
 }
 
-fn devices(agent: &AgentContext, from: &ContainerInputs, container: &Container) -> Result<Vec<BlockDevice>, String> {
-    let device = |wanted: &VolumeDevice| {
-        let record = from.volumes.get(&wanted.name).filter(|record| record.is_raw_block());
-        let why = || format!("volume {} has volumeMode Filesystem, but is specified in volumeDevices", wanted.name);
-        let Location { path, read_only, .. } = record.ok_or_else(why)?.location.clone();
-        Ok(BlockDevice { host_path: path, container_path: PathBuf::from(&wanted.device_path), read_only })
-    };
-    container.volume_devices.iter().flatten().filter(|_| agent.config.data_dir.is_some()).map(device).collect()
+fn has_mount_at(mounts: &[Mount], container_path: &str) -> bool {
+    mounts.iter().any(|mount| mount.container_path == Path::new(container_path))
+}
+
+fn devices(
+    agent: &AgentContext,
+    inputs: &ContainerInputs,
+    container: &Container,
+) -> Result<Vec<BlockDevice>, ContainerConfigError> {
+    if agent.config.data_dir.is_none() {
+        return Ok(Vec::new());
+    }
+    let mut devices = Vec::new();
+    for wanted in container.volume_devices.iter().flatten() {
+        let Some(record) = inputs.volumes.get(&wanted.name).filter(|record| record.is_raw_block()) else {
+            return Err(ContainerConfigError::FilesystemVolumeAsDevice { volume: wanted.name.clone() });
+        };
+        let Location { path, read_only, .. } = record.location.clone();
+        devices.push(BlockDevice { host_path: path, container_path: PathBuf::from(&wanted.device_path), read_only });
+    }
+    Ok(devices)
 }
 
 fn file_mount(host_path: PathBuf, container_path: &str) -> Mount {
@@ -326,16 +394,16 @@ fn file_mount(host_path: PathBuf, container_path: &str) -> Mount {
 }
 
 /// The `subPath` of a mount, or its `subPathExpr` with the container's variables expanded.
-fn sub_path(wanted: &VolumeMount, variables: &BTreeMap<&str, &str>) -> Result<Option<String>, String> {
+fn sub_path(wanted: &VolumeMount, variables: &BTreeMap<&str, &str>) -> Result<Option<String>, MissingVariables> {
     match wanted.sub_path_expr.as_deref().filter(|path| !path.is_empty()) {
         Some(path) => expand_completely(path, |name| variables.get(name).copied()).map(Some),
         None => Ok(wanted.sub_path.clone().filter(|path| !path.is_empty())),
     }
 }
 
-fn hosts_file(agent: &AgentContext, from: &ContainerInputs, dir: &Path) -> io::Result<PathBuf> {
-    let node_hosts = if model::host_network(&from.pod) { node_hosts(agent) } else { String::new() };
-    let text = hosts::content(&from.pod, &from.pod_ips, &agent.config.cluster_domain, &node_hosts);
+fn hosts_file(agent: &AgentContext, inputs: &ContainerInputs, dir: &Path) -> io::Result<PathBuf> {
+    let node_hosts = if model::host_network(&inputs.pod) { node_hosts(agent) } else { String::new() };
+    let text = hosts::content(&inputs.pod, &inputs.pod_ips, &agent.config.cluster_domain, &node_hosts);
     fs::create_dir_all(dir)?;
     let path = dir.join(HOSTS_FILE);
     // The file is only written if it has changed, as running containers have mounted it.

@@ -9,7 +9,7 @@ use prometheus_client::{
 };
 use trireme_containers::runtime::{ContainerStatus, PodIdentity};
 
-use crate::pod::model::{Role, all_slots, container_statuses, identity, spec};
+use crate::pod::model::{Role, all_containers, container_statuses, identity, spec};
 
 const BUCKETS_SECONDS: [f64; 14] = [0.01, 0.05, 0.1, 0.25, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0, 600.0];
 
@@ -61,11 +61,12 @@ impl Counters {
         if reported.any(|id| id.ends_with(&format!("://{}", container.id))) {
             return;
         }
-        let kind = match all_slots(pod).iter().find(|slot| slot.name() == container.name).map(|slot| slot.role) {
-            Some(Role::Init | Role::Sidecar) => "init_container",
-            Some(Role::Ephemeral) => "ephemeral_container",
-            Some(Role::Regular) | None => "container",
-        };
+        let kind =
+            match all_containers(pod).iter().find(|declared| declared.name() == container.name).map(|declared| declared.role) {
+                Some(Role::Init | Role::Sidecar) => "init_container",
+                Some(Role::Ephemeral) => "ephemeral_container",
+                Some(Role::Regular) | None => "container",
+            };
         let labels = [
             ("container_type", kind.to_owned()),
             ("exit_code", container.exit_code.to_string()),

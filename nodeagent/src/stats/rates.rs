@@ -37,7 +37,7 @@ impl History {
 
 /// The rate of a container that is too young to be in a record. An older one's average would say little about the present.
 pub fn since_start(cpu_ns: u64, age: Duration) -> Option<u64> {
-    rate(cpu_ns, age).filter(|_| age <= INTERVAL * 2)
+    if age <= INTERVAL * 2 { rate(cpu_ns, age) } else { None }
 }
 
 fn rate(cpu_ns: u64, window: Duration) -> Option<u64> {

@@ -18,7 +18,7 @@ pub enum Detail {
 
 #[derive(Clone, Debug, Default)]
 pub struct Usage {
-    /// Empty if the numbers are not those of one cgroup.
+    /// Empty if the numbers do not come from one cgroup.
     pub cgroup: PathBuf,
     pub cpu_ns: u64,
     /// The recent rate. `None` if it has not been watched for long enough.

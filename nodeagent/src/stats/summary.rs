@@ -138,10 +138,16 @@ fn interface(Interface { name, received, transmitted }: &Interface) -> Value {
 /// The kubelet leaves out what it does not know.
 fn remove_nulls(value: &mut Value) {
     match value {
-        Value::Array(items) => items.iter_mut().for_each(remove_nulls),
+        Value::Array(items) => {
+            for item in items {
+                remove_nulls(item);
+            }
+        }
         Value::Object(fields) => {
             fields.retain(|_, field| !field.is_null());
-            fields.values_mut().for_each(remove_nulls);
+            for field in fields.values_mut() {
+                remove_nulls(field);
+            }
         }
         _ => {}
     }

@@ -23,7 +23,7 @@ pub enum Change {
     None,
 }
 
-/// Replaces the files in `target` by those of `payload`, unless they are equal. Calls `prepare` with the directory of the new
+/// Replaces the files in `target` with `payload`, unless they are equal. Calls `prepare` with the directory of the new
 /// files before they become visible, for example to set their group.
 ///
 /// # Errors

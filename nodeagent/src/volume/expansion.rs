@@ -39,7 +39,7 @@ pub struct Size {
 }
 
 impl Expansion<'_> {
-    /// `None` while no master answers. The pod runs on.
+    /// `None` while no master responds. The pod runs on.
     pub async fn claim(&self) -> Option<PersistentVolumeClaim> {
         from_api("get the claim", self.claims().get(&self.claimed.claim_name)).await.ok()
     }

@@ -11,7 +11,15 @@ use k8s_openapi::api::core::v1::{Pod, VolumeMount};
 use trireme_containers::runtime::Mount;
 
 use super::payload::Payload;
-use crate::pod::model::all_slots;
+use crate::pod::model::all_containers;
+
+#[derive(Debug, thiserror::Error)]
+#[error("failed to create the mount point {} in the volume at {}: {cause}", .inner.display(), .outer.display())]
+pub struct MountPointError {
+    inner: PathBuf,
+    outer: PathBuf,
+    cause: io::Error,
+}
 
 /// Creates a directory in the volume for each mount that a container has directly inside it. This must come before the files are
 /// written: a mount point among them would go away with their next update.
@@ -19,8 +27,8 @@ use crate::pod::model::all_slots;
 /// # Errors
 /// If the disk fails.
 pub fn create_dirs(pod: &Pod, name: &str, volume: &Path, files: &Payload) -> io::Result<()> {
-    for slot in all_slots(pod) {
-        let mounts = slot.container.volume_mounts.as_deref().unwrap_or_default();
+    for declared in all_containers(pod) {
+        let mounts = declared.container.volume_mounts.as_deref().unwrap_or_default();
         let paths: Vec<PathBuf> = mounts.iter().map(|mount| clean(Path::new(&mount.mount_path))).collect();
         for (inner, path) in mounts.iter().zip(&paths) {
             let Some((outer, relative)) = enclosing(&paths, path) else { continue };
@@ -38,16 +46,14 @@ pub fn create_dirs(pod: &Pod, name: &str, volume: &Path, files: &Payload) -> io:
 /// content of its own. `is_projected` tells by a mount's position whether the agent writes its volume.
 ///
 /// # Errors
-/// A message that names both mounts.
-pub fn complete(mounts: &[Mount], is_projected: impl Fn(usize) -> bool) -> Result<(), String> {
+/// If the disk fails.
+pub fn complete(mounts: &[Mount], is_projected: impl Fn(usize) -> bool) -> Result<(), MountPointError> {
     let paths: Vec<PathBuf> = mounts.iter().map(|mount| clean(&mount.container_path)).collect();
     for (inner, path) in mounts.iter().zip(&paths) {
         let Some((outer, relative)) = enclosing(&paths, path).filter(|(outer, _)| is_projected(*outer)) else { continue };
         let point = mounts[outer].host_path.join(relative);
         let created = if inner.host_path.is_dir() { create_dir(&point) } else { create_file(&point) };
-        let inner = path.display();
-        let outer = paths[outer].display();
-        created.map_err(|error| format!("failed to create the mount point {inner} in the volume at {outer}: {error}"))?;
+        created.map_err(|cause| MountPointError { inner: path.clone(), outer: paths[outer].clone(), cause })?;
     }
     Ok(())
 }

@@ -12,13 +12,14 @@ use k8s_openapi::api::core::v1::{
 
 use crate::{
     pod::{
-        downward_api::DownwardApi,
-        model::{all_slots, spec},
+        downward_api::{DownwardApi, DownwardApiError},
+        model::{all_containers, spec},
     },
     references::{
-        objects::{Content, ProjectionKey, ReferencedData},
-        pod_certificates::Credential,
-        tokens::TokenKey,
+        objects::{Content, ContentKind, ProjectionKey, ReferencedData},
+        pod_certificates::{CertificateError, Credential},
+        tokens::{NoToken, TokenKey},
+        trust_bundles::TrustBundleError,
     },
 };
 
@@ -37,11 +38,45 @@ pub type Payload = BTreeMap<PathBuf, File>;
 
 const DEFAULT_MODE: i32 = 0o644;
 
+/// Why a volume has no content. The message appears in the event `FailedMount`.
+#[derive(Debug, thiserror::Error)]
+pub enum PayloadError {
+    #[error("{} {name:?} not found", .kind.lowercase())]
+    ObjectNotFound { kind: ContentKind, name: String },
+    #[error("configmap references non-existent config key: {key}")]
+    ConfigMapKeyNotFound { key: String },
+    #[error("references non-existent secret key: {key}")]
+    SecretKeyNotFound { key: String },
+    #[error("downward API item {path:?} has no source")]
+    ItemWithoutSource { path: String },
+    #[error(transparent)]
+    DownwardApi(#[from] DownwardApiError),
+    #[error("the service account token was not requested")]
+    TokenNotRequested,
+    #[error(transparent)]
+    Token(#[from] NoToken),
+    #[error("the ClusterTrustBundle was not fetched")]
+    TrustBundleNotFetched,
+    #[error(transparent)]
+    TrustBundle(#[from] TrustBundleError),
+    #[error("the certificate was not requested")]
+    CertificateNotRequested,
+    #[error(transparent)]
+    Certificate(#[from] CertificateError),
+    /// Several sources of a projected volume failed.
+    #[error("[{}]", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))]
+    Several(Vec<PayloadError>),
+}
+
 /// The files of a volume with content from the API. `None` for other kinds of volumes.
 ///
 /// # Errors
-/// The reason for the event `FailedMount`.
-pub fn volume_files(volume: &Volume, downward: DownwardApi<'_>, referenced: &ReferencedData) -> Option<Result<Payload, String>> {
+/// If a source of the volume is missing and is not optional.
+pub fn volume_files(
+    volume: &Volume,
+    downward: DownwardApi<'_>,
+    referenced: &ReferencedData,
+) -> Option<Result<Payload, PayloadError>> {
     if let Some(source) = &volume.config_map {
         Some(config_map(source, referenced, source.default_mode))
     } else if let Some(source) = &volume.secret {
@@ -54,20 +89,20 @@ pub fn volume_files(volume: &Volume, downward: DownwardApi<'_>, referenced: &Ref
     }
 }
 
-fn config_map(source: &ConfigMapVolumeSource, referenced: &ReferencedData, mode: Option<i32>) -> Result<Payload, String> {
-    let object = ReferencedObject { kind: "configmap", name: &source.name, optional: source.optional == Some(true) };
+fn config_map(source: &ConfigMapVolumeSource, referenced: &ReferencedData, mode: Option<i32>) -> Result<Payload, PayloadError> {
+    let object = ReferencedObject { kind: ContentKind::ConfigMap, name: &source.name, optional: source.optional == Some(true) };
     select(object, referenced.config_maps.get(&source.name), source.items.as_deref(), mode)
 }
 
-fn secret(source: &SecretVolumeSource, referenced: &ReferencedData) -> Result<Payload, String> {
+fn secret(source: &SecretVolumeSource, referenced: &ReferencedData) -> Result<Payload, PayloadError> {
     let name = source.secret_name.as_deref().unwrap_or_default();
-    let object = ReferencedObject { kind: "secret", name, optional: source.optional == Some(true) };
+    let object = ReferencedObject { kind: ContentKind::Secret, name, optional: source.optional == Some(true) };
     select(object, referenced.secrets.get(name), source.items.as_deref(), source.default_mode)
 }
 
 #[derive(Clone, Copy)]
 struct ReferencedObject<'a> {
-    kind: &'static str,
+    kind: ContentKind,
     name: &'a str,
     optional: bool,
 }
@@ -77,18 +112,18 @@ fn select(
     found: Option<&Option<Content>>,
     items: Option<&[KeyToPath]>,
     mode: Option<i32>,
-) -> Result<Payload, String> {
+) -> Result<Payload, PayloadError> {
     let empty = Content::new();
     let content = match found.and_then(Option::as_ref) {
         Some(content) => content,
         None if object.optional => &empty,
-        None => return Err(format!("{} {:?} not found", object.kind, object.name)),
+        None => return Err(PayloadError::ObjectNotFound { kind: object.kind, name: object.name.to_owned() }),
     };
     let default = bits(mode.unwrap_or(DEFAULT_MODE));
     let Some(items) = items.filter(|items| !items.is_empty()) else {
-        let file =
-            |(key, data): (&String, &Vec<u8>)| (PathBuf::from(key), File { data: data.clone(), mode: default, owner: None });
-        return Ok(content.iter().map(file).collect());
+        let files =
+            content.iter().map(|(key, data)| (PathBuf::from(key), File { data: data.clone(), mode: default, owner: None }));
+        return Ok(files.collect());
     };
     let mut payload = Payload::new();
     for item in items {
@@ -98,22 +133,26 @@ fn select(
                 payload.insert(file_path(&item.path), File { data: data.clone(), mode, owner: None });
             }
             None if object.optional => {}
-            None if object.kind == "configmap" => {
-                return Err(format!("configmap references non-existent config key: {}", item.key));
+            None if object.kind == ContentKind::ConfigMap => {
+                return Err(PayloadError::ConfigMapKeyNotFound { key: item.key.clone() });
             }
-            None => return Err(format!("references non-existent secret key: {}", item.key)),
+            None => return Err(PayloadError::SecretKeyNotFound { key: item.key.clone() }),
         }
     }
     Ok(payload)
 }
 
-fn downward_files(items: &[DownwardAPIVolumeFile], mode: Option<i32>, downward: DownwardApi<'_>) -> Result<Payload, String> {
+fn downward_files(
+    items: &[DownwardAPIVolumeFile],
+    mode: Option<i32>,
+    downward: DownwardApi<'_>,
+) -> Result<Payload, PayloadError> {
     let mut payload = Payload::new();
     for item in items {
         let text = match (&item.field_ref, &item.resource_field_ref) {
             (Some(field), _) => downward.field(&field.field_path)?,
             (None, Some(resource)) => downward.resource(resource, None)?,
-            (None, None) => return Err(format!("downward API item {:?} has no source", item.path)),
+            (None, None) => return Err(PayloadError::ItemWithoutSource { path: item.path.clone() }),
         };
         let mode = bits(item.mode.or(mode).unwrap_or(DEFAULT_MODE));
         payload.insert(file_path(&item.path), File { data: text.into_bytes(), mode, owner: None });
@@ -121,19 +160,23 @@ fn downward_files(items: &[DownwardAPIVolumeFile], mode: Option<i32>, downward: 
     Ok(payload)
 }
 
-fn projected(source: &ProjectedVolumeSource, downward: DownwardApi<'_>, referenced: &ReferencedData) -> Result<Payload, String> {
+fn projected(
+    source: &ProjectedVolumeSource,
+    downward: DownwardApi<'_>,
+    referenced: &ReferencedData,
+) -> Result<Payload, PayloadError> {
     let mut payload = Payload::new();
     let mut failures = Vec::new();
     for projection in source.sources.iter().flatten() {
         match projection_files(projection, source.default_mode, downward, referenced) {
             Ok(files) => payload.extend(files),
-            Err(message) => failures.push(message),
+            Err(error) => failures.push(error),
         }
     }
-    match failures.as_slice() {
-        [] => Ok(payload),
-        [only] => Err(only.clone()),
-        all => Err(format!("[{}]", all.join(", "))),
+    match failures.len() {
+        0 => Ok(payload),
+        1 => Err(failures.remove(0)),
+        _ => Err(PayloadError::Several(failures)),
     }
 }
 
@@ -142,13 +185,14 @@ fn projection_files(
     mode: Option<i32>,
     downward: DownwardApi<'_>,
     referenced: &ReferencedData,
-) -> Result<Payload, String> {
+) -> Result<Payload, PayloadError> {
     if let Some(source) = &projection.config_map {
-        let object = ReferencedObject { kind: "configmap", name: &source.name, optional: source.optional == Some(true) };
+        let object =
+            ReferencedObject { kind: ContentKind::ConfigMap, name: &source.name, optional: source.optional == Some(true) };
         return select(object, referenced.config_maps.get(&source.name), source.items.as_deref(), mode);
     }
     if let Some(source) = &projection.secret {
-        let object = ReferencedObject { kind: "secret", name: &source.name, optional: source.optional == Some(true) };
+        let object = ReferencedObject { kind: ContentKind::Secret, name: &source.name, optional: source.optional == Some(true) };
         return select(object, referenced.secrets.get(&source.name), source.items.as_deref(), mode);
     }
     if let Some(source) = &projection.downward_api {
@@ -156,15 +200,15 @@ fn projection_files(
     }
     let mut credentials = Vec::new();
     if let Some(source) = &projection.service_account_token {
-        let token = referenced.tokens.get(&TokenKey::of(source)).ok_or("the service account token was not requested")?.clone()?;
+        let token = referenced.tokens.get(&TokenKey::of(source)).ok_or(PayloadError::TokenNotRequested)?.clone()?;
         credentials.push((&source.path, token.text));
     }
     if let Some(source) = &projection.cluster_trust_bundle {
-        let bundle = referenced.trust_bundles.get(&ProjectionKey::of(source)).ok_or("the ClusterTrustBundle was not fetched")?;
+        let bundle = referenced.trust_bundles.get(&ProjectionKey::of(source)).ok_or(PayloadError::TrustBundleNotFetched)?;
         credentials.push((&source.path, bundle.clone()?));
     }
     if let Some(source) = &projection.pod_certificate {
-        let certificate = referenced.certificates.get(&ProjectionKey::of(source)).ok_or("the certificate was not requested")?;
+        let certificate = referenced.certificates.get(&ProjectionKey::of(source)).ok_or(PayloadError::CertificateNotRequested)?;
         let Credential { key, chain, .. } = certificate.credential()?;
         credentials.extend(source.credential_bundle_path.iter().map(|path| (path, format!("{key}{chain}"))));
         credentials.extend(source.key_path.iter().map(|path| (path, key.clone())));
@@ -179,11 +223,12 @@ fn projection_files(
 
 /// The `runAsUser` of all containers, if they have the same one.
 fn common_user(pod: &Pod) -> Option<u32> {
-    let of_pod = spec(pod).security_context.as_ref().and_then(|context| context.run_as_user);
-    let slots = all_slots(pod).into_iter();
-    let mut users = slots.map(|slot| slot.container.security_context.as_ref().and_then(|context| context.run_as_user).or(of_pod));
+    let pod_user = spec(pod).security_context.as_ref().and_then(|context| context.run_as_user);
+    let all_declared = all_containers(pod).into_iter();
+    let mut users = all_declared
+        .map(|declared| declared.container.security_context.as_ref().and_then(|context| context.run_as_user).or(pod_user));
     let first = users.next()??;
-    u32::try_from(first).ok().filter(|_| users.all(|user| user == Some(first)))
+    if users.all(|user| user == Some(first)) { u32::try_from(first).ok() } else { None }
 }
 
 fn file_path(text: &str) -> PathBuf {
@@ -201,7 +246,7 @@ mod tests {
     use super::*;
     use crate::{capacity::allocatable::Capacity, references::tokens::Token};
 
-    fn files(volume: Value) -> Result<Vec<(String, String, u32)>, String> {
+    fn files(volume: Value) -> Result<Vec<(String, String, u32)>, PayloadError> {
         let pod: Pod = serde_json::from_value(json!({
             "metadata": { "name": "web", "namespace": "ns", "labels": { "a": "b" } },
             "spec": { "containers": [{ "name": "c", "resources": { "limits": { "memory": "2Mi" } } }] },
@@ -225,17 +270,17 @@ mod tests {
         Ok(payload.iter().map(|(path, file)| (path.display().to_string(), text(file), file.mode)).collect())
     }
 
-    fn list(files: &[(&str, &str, u32)]) -> Result<Vec<(String, String, u32)>, String> {
-        Ok(files.iter().map(|(path, data, mode)| ((*path).to_owned(), (*data).to_owned(), *mode)).collect())
+    fn list(files: &[(&str, &str, u32)]) -> Vec<(String, String, u32)> {
+        files.iter().map(|(path, data, mode)| ((*path).to_owned(), (*data).to_owned(), *mode)).collect()
     }
 
     #[test]
     fn volumes_have_all_keys_or_the_selected_ones() {
         let whole = json!({ "configMap": { "name": "cm" } });
-        assert_eq!(files(whole), list(&[("a.conf", "1", 0o644), ("b.conf", "2", 0o644)]));
+        assert_eq!(files(whole).unwrap(), list(&[("a.conf", "1", 0o644), ("b.conf", "2", 0o644)]));
         let items = json!([{ "key": "a.conf", "path": "./etc/a", "mode": 0o400 }, { "key": "b.conf", "path": "b" }]);
         let chosen = json!({ "secret": { "secretName": "s", "defaultMode": 0o440, "items": items } });
-        assert_eq!(files(chosen), list(&[("b", "2", 0o440), ("etc/a", "1", 0o400)]));
+        assert_eq!(files(chosen).unwrap(), list(&[("b", "2", 0o440), ("etc/a", "1", 0o400)]));
     }
 
     #[test]
@@ -256,11 +301,11 @@ mod tests {
                 "references non-existent secret key: z",
             ),
         ] {
-            assert_eq!(files(volume), Err(message.to_owned()));
+            assert_eq!(files(volume).unwrap_err().to_string(), message);
         }
-        assert_eq!(files(json!({ "configMap": { "name": "no", "optional": true } })), list(&[]));
+        assert_eq!(files(json!({ "configMap": { "name": "no", "optional": true } })).unwrap(), list(&[]));
         let some = json!({ "configMap": { "name": "cm", "optional": true, "items": [{ "key": "z", "path": "z" }] } });
-        assert_eq!(files(some), list(&[]));
+        assert_eq!(files(some).unwrap(), list(&[]));
     }
 
     #[test]
@@ -274,7 +319,7 @@ mod tests {
             { "serviceAccountToken": { "path": "token" } },
         ]);
         assert_eq!(
-            files(json!({ "projected": { "sources": sources, "defaultMode": 0o400 } })),
+            files(json!({ "projected": { "sources": sources, "defaultMode": 0o400 } })).unwrap(),
             list(&[("a", "1", 0o400), ("labels", "a=\"b\"", 0o400), ("memory", "2", 0o400), ("token", "jwt", 0o400)])
         );
     }

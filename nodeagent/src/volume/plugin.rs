@@ -12,6 +12,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeSpec, Volume};
 use trireme_containers::runtime::{Runtime, RuntimeKind};
 
 use super::{
+    claim::ClaimError,
     mount,
     ownership::FsGroup,
     record::{ClaimedVolume, Format, Location, VolumeRecord},
@@ -76,15 +77,14 @@ impl VolumeContext<'_> {
     }
 
     pub fn fs_group(&self) -> Option<FsGroup> {
-        FsGroup::of(self.downward.pod).filter(|_| self.is_real())
+        if self.is_real() { FsGroup::of(self.downward.pod) } else { None }
     }
 }
 
 /// What the pod's worker has fetched over the network for the volumes, by their names.
 #[derive(Default)]
 pub struct FetchedSources {
-    /// The error is the reason why the claim cannot be used.
-    pub claims: BTreeMap<String, Result<ClaimedVolume, String>>,
+    pub claims: BTreeMap<String, Result<ClaimedVolume, ClaimError>>,
     pub images: BTreeMap<String, PulledImage>,
     /// The remote volumes, which are set up by now.
     pub remote: BTreeMap<String, Result<VolumeRecord, DriverError>>,

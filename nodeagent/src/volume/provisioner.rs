@@ -39,6 +39,22 @@ use super::{PROVISIONER_RECORDS as CLAIMS, record::VolumeRecord, size_limit::Vol
 /// A pod that was deleted by force can outlive its claim.
 const IN_USE_RETRY: Duration = Duration::from_secs(2);
 
+/// Why a provisioned volume cannot be mounted.
+#[derive(Debug, thiserror::Error)]
+pub enum ProvisionError {
+    #[error("the volume's data is on node {node}")]
+    OnOtherNode { node: String },
+    #[error("the volume's directory {} is missing; restore it, or delete the claim to start with an empty one", .dir.display())]
+    DataMissing { dir: PathBuf },
+    /// The directory has the data of another claim, or its last claim cannot be read.
+    #[error(transparent)]
+    LastClaim(io::Error),
+    #[error("failed to prepare {}: {cause}", .dir.display())]
+    Disk { dir: PathBuf, cause: io::Error },
+    #[error(transparent)]
+    Annotate(Box<ControllerError>),
+}
+
 /// The directory of the node's provisioned volumes.
 pub fn directory(data_dir: &Path) -> PathBuf {
     data_dir.join("volumes")
@@ -68,26 +84,30 @@ impl Provisioner {
     /// Returns the path of a provisioned volume, and creates it at the first use. `None` for other volumes.
     ///
     /// # Errors
-    /// The reason for the event `FailedMount`.
-    pub async fn prepare(&self, volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Result<Option<PathBuf>, String> {
+    /// If the volume's data is not on this node or belongs to another claim, or if the disk or the API server fails.
+    pub async fn prepare(
+        &self,
+        volume: &PersistentVolume,
+        claim: &PersistentVolumeClaim,
+    ) -> Result<Option<PathBuf>, ProvisionError> {
         let claim_uid = claim.metadata.uid.as_deref().unwrap_or_default();
         let Some(node) = provisioned_on(volume) else { return Ok(None) };
         if node != self.node {
-            return Err(format!("the volume's data is on node {node}"));
+            return Err(ProvisionError::OnOtherNode { node: node.to_owned() });
         }
         let (dir, claim_file) = self.paths(volume);
-        let failed = |error: io::Error| format!("failed to prepare {}: {error}", dir.display());
+        let failed = |cause| ProvisionError::Disk { dir: dir.clone(), cause };
         let created = volume.annotations().get(CREATED);
         if created.is_some() && !dir.try_exists().map_err(failed)? {
-            return Err(format!(
-                "the volume's directory {} is missing; restore it, or delete the claim to start with an empty one",
-                dir.display()
-            ));
+            return Err(ProvisionError::DataMissing { dir });
         }
-        check_last_claim(&dir, &claim_file, [created.map(String::as_str), Some(claim_uid)]).map_err(|why| why.to_string())?;
+        check_last_claim(&dir, &claim_file, [created.map(String::as_str), Some(claim_uid)]).map_err(ProvisionError::LastClaim)?;
         let all = directory(&self.data_dir);
         let own = dir.clone();
-        let limit = size_of(volume).filter(|_| self.size_limits == SizeLimits::Enforced);
+        let limit = match self.size_limits {
+            SizeLimits::Enforced => size_of(volume),
+            SizeLimits::Disabled => None,
+        };
         if let Some(why) = blocking(move || create(&all, &own, limit)).await.map_err(failed)? {
             let text = format!("The size of this claim is not enforced on node {}: {why}", self.node);
             self.recorder.event(claim, EventKind::Warning, "SizeNotEnforced", text);
@@ -95,7 +115,7 @@ impl Provisioner {
         self.grow(volume).await;
         if created.is_none_or(|uid| uid != claim_uid) {
             let change = json!({ "uid": volume.uid(), "annotations": { CREATED: claim_uid } });
-            self.patch_metadata(volume, change).await.map_err(|error| error.to_string())?;
+            self.patch_metadata(volume, change).await.map_err(|error| ProvisionError::Annotate(Box::new(error)))?;
         }
         if !fs::read_to_string(&claim_file).is_ok_and(|uid| uid == claim_uid) {
             let uid = claim_uid.to_owned();
@@ -213,7 +233,8 @@ impl Provisioner {
 /// The node of a provisioned volume. A copy of such a volume with another name is an ordinary `local` one.
 fn provisioned_on(volume: &PersistentVolume) -> Option<&str> {
     let dir = Path::new(&volume.spec.as_ref()?.local.as_ref()?.path).file_name()?.to_str()?;
-    volume.labels().get(NODE_LABEL).map(String::as_str).filter(|_| dir == volume.name_any() && dir != CLAIMS)
+    let node = volume.labels().get(NODE_LABEL)?;
+    if dir == volume.name_any() && dir != CLAIMS { Some(node) } else { None }
 }
 
 /// Refuses a directory whose data belong to none of the `known` claims. A store that was restored from a backup does not know the
@@ -236,7 +257,8 @@ fn create(all: &Path, path: &Path, limit: Option<u64>) -> io::Result<Option<Stri
     let _lock = CREATING.lock();
     DirBuilder::new().recursive(true).mode(0o700).create(all.join(CLAIMS))?;
     if path.try_exists()? {
-        return Ok(limit.filter(|_| path.is_dir()).map(|_| "the volume was created as a directory".to_owned()));
+        let lacks_limit = limit.is_some() && path.is_dir();
+        return Ok(lacks_limit.then(|| "the volume was created as a directory".to_owned()));
     }
     fs::set_permissions(all, fs::Permissions::from_mode(0o700))?;
     let unfinished = all.join(CLAIMS).join(".new");
@@ -247,6 +269,8 @@ fn create(all: &Path, path: &Path, limit: Option<u64>) -> io::Result<Option<Stri
         fs::rename(unfinished, path)?;
     }
     // A database flushes its own files, but not the directories above them.
-    all.ancestors().take(2).try_for_each(|dir| File::open(dir)?.sync_all())?;
+    for dir in all.ancestors().take(2) {
+        File::open(dir)?.sync_all()?;
+    }
     Ok(failure.map(|error| format!("it needs xfsprogs, XFS and loop devices: {error}")))
 }

@@ -31,7 +31,10 @@ const DISPOSABLE_KINDS: [&str; 6] = [
 const CSI_KIND: &str = "kubernetes.io~csi";
 
 pub(super) fn unmount_volume(data_dir: &Path, uid: &str, record: &VolumeRecord) -> io::Result<()> {
-    PLUGINS.iter().filter(|plugin| plugin.name() == record.plugin).try_for_each(|plugin| plugin.tear_down(data_dir, uid, record))
+    for plugin in PLUGINS.iter().filter(|plugin| plugin.name() == record.plugin) {
+        plugin.tear_down(data_dir, uid, record)?;
+    }
+    Ok(())
 }
 
 /// Removes the volumes of a pod. The files on what was mounted stay.
@@ -47,7 +50,9 @@ pub fn release(data_dir: &Path, uid: &str) -> io::Result<()> {
     let pod = pod_directory(data_dir, uid);
     let volumes = pod.join(VOLUMES);
     unmount_sub_paths(&pod)?;
-    records.iter().try_for_each(|record| unmount_volume(data_dir, uid, record))?;
+    for record in &records {
+        unmount_volume(data_dir, uid, record)?;
+    }
     for kind in DISPOSABLE_KINDS {
         remove_with_mounts(&volumes.join(kind))?;
     }
@@ -61,7 +66,9 @@ pub fn release(data_dir: &Path, uid: &str) -> io::Result<()> {
     for name in names_in(&csi_volumes)? {
         mount_point::remove_with_csi_data(&csi_volumes.join(name).join("mount"))?;
     }
-    sub_path_binds(&pod)?.iter().try_for_each(|path| mount_point::remove(path))?;
+    for path in sub_path_binds(&pod)? {
+        mount_point::remove(&path)?;
+    }
     for parent in [volumes, pod.join(VOLUME_DEVICES), pod.join(SUB_PATHS)] {
         for name in names_in(&parent)? {
             mount_point::remove_with_entries(&parent.join(name))?;
@@ -74,7 +81,10 @@ pub fn release(data_dir: &Path, uid: &str) -> io::Result<()> {
 /// # Errors
 /// If something cannot be unmounted.
 pub fn unmount_sub_paths(pod_directory: &Path) -> io::Result<()> {
-    sub_path_binds(pod_directory)?.iter().try_for_each(|path| mount::unmount(path))
+    for path in sub_path_binds(pod_directory)? {
+        mount::unmount(&path)?;
+    }
+    Ok(())
 }
 
 /// The paths `VOLUME/CONTAINER/NUMBER`, and the paths `CONTAINER/NUMBER` of pods that started with Trireme 0.3 or earlier.
@@ -109,7 +119,7 @@ fn paths_two_levels_below(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// The mounts that containers propagate and those of older agents have no record. The machine's list of mounts is long, so it is
+/// The mounts that containers propagate and the mounts of older agents have no record. The machine's list of mounts is long, so it is
 /// read only if such a mount stops the removal.
 fn remove_with_mounts(directory: &Path) -> io::Result<()> {
     remove_tree(directory).or_else(|_| unmount_under(directory).and_then(|()| remove_tree(directory)))

@@ -61,7 +61,11 @@ impl VolumeContext<'_> {
     }
 
     fn set_up(&self, volume: &Volume) -> io::Result<VolumeRecord> {
-        let claim = self.fetched.claims.get(&volume.name).cloned().transpose().map_err(io::Error::other)?;
+        let claim = match self.fetched.claims.get(&volume.name) {
+            Some(Ok(claim)) => Some(claim.clone()),
+            Some(Err(error)) => return Err(io::Error::other(error.to_string())),
+            None => None,
+        };
         let known = VolumeRecord::load(self.data_dir, self.uid, &volume.name)?;
         let format = known.as_ref().map_or(Format::CURRENT, |known| known.format);
         let source = Source { volume, claim: claim.as_ref(), format };

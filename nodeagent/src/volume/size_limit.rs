@@ -62,7 +62,7 @@ impl VolumeFile<'_> {
         self.0.is_file() && fs::read_to_string(self.beside("size")).ok().and_then(|text| text.parse().ok()).unwrap_or(0) < bytes
     }
 
-    /// Grows the volume, also while pods use it. Never shrinks it.
+    /// Grows the volume, even while pods use it. Never shrinks it.
     pub fn grow(&self, bytes: u64) -> io::Result<()> {
         let file = self.lock()?;
         file.set_len(file_bytes(bytes).max(file.metadata()?.len()))?;
@@ -77,7 +77,10 @@ impl VolumeFile<'_> {
     /// Removes what belongs to the volume besides its data.
     pub fn remove_records(&self) -> io::Result<()> {
         mount::unmount(&self.beside("mount"))?;
-        ["mount", "new", "size"].iter().try_for_each(|what| remove_tree(&self.beside(what)))
+        for what in ["mount", "new", "size"] {
+            remove_tree(&self.beside(what))?;
+        }
+        Ok(())
     }
 
     fn while_mounted(&self, file: &Path, work: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {

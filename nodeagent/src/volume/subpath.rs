@@ -23,6 +23,19 @@ use trireme_containers::files::descriptor;
 
 use super::{SUB_PATHS, mount::unmount, mount_point, pod_directory};
 
+#[derive(Debug, thiserror::Error)]
+pub enum SubPathError {
+    #[error("error SubPath `{subpath}` must not be an absolute path")]
+    Absolute { subpath: String },
+    #[error("unable to provision SubPath `{subpath}`: must not contain '..'")]
+    HasParentDir { subpath: String },
+    /// A symlink in the volume leads out of it, or symlinks form a loop.
+    #[error("subPath {subpath:?} points outside the volume")]
+    Escapes { subpath: String },
+    #[error("subPath {subpath:?}: {cause}")]
+    Io { subpath: String, cause: io::Error },
+}
+
 /// The path to which a mount with a `subPath` is bound. `number` is the mount's position in the container's spec.
 pub fn bind_path(data_dir: &Path, uid: &str, volume_name: &str, container: &str, number: usize) -> PathBuf {
     pod_directory(data_dir, uid).join(SUB_PATHS).join(volume_name).join(container).join(number.to_string())
@@ -31,14 +44,14 @@ pub fn bind_path(data_dir: &Path, uid: &str, volume_name: &str, container: &str,
 /// Checks the text of the path: it must not lead out of the volume.
 ///
 /// # Errors
-/// A message, if the path is absolute or has `..`.
-pub fn verify(subpath: &str) -> Result<(), String> {
+/// If the path is absolute or has `..`.
+pub fn verify(subpath: &str) -> Result<(), SubPathError> {
     let relative = Path::new(subpath);
     if relative.is_absolute() {
-        return Err(format!("error SubPath `{subpath}` must not be an absolute path"));
+        return Err(SubPathError::Absolute { subpath: subpath.to_owned() });
     }
     if relative.components().any(|part| part == Component::ParentDir) {
-        return Err(format!("unable to provision SubPath `{subpath}`: must not contain '..'"));
+        return Err(SubPathError::HasParentDir { subpath: subpath.to_owned() });
     }
     Ok(())
 }
@@ -46,19 +59,19 @@ pub fn verify(subpath: &str) -> Result<(), String> {
 /// Binds `subpath` of a volume to `target`, and replaces an earlier bind. A missing path is created as a directory.
 ///
 /// # Errors
-/// A message, if the path leads out of the volume or cannot be created.
-pub fn bind(volume: &Path, subpath: &str, target: &Path) -> Result<(), String> {
+/// If the path leads out of the volume or cannot be created.
+pub fn bind(volume: &Path, subpath: &str, target: &Path) -> Result<(), SubPathError> {
     let source = open_in_volume(volume, subpath)?;
-    bind_to(&source, target).map_err(|error| format!("subPath {subpath:?}: {error}"))
+    bind_to(&source, target).map_err(|cause| SubPathError::Io { subpath: subpath.to_owned(), cause })
 }
 
 /// Opens a path in the volume and creates missing directories. Never leaves the volume, whatever symlinks exist or are created
 /// meanwhile.
-fn open_in_volume(volume: &Path, subpath: &str) -> Result<OwnedFd, String> {
+fn open_in_volume(volume: &Path, subpath: &str) -> Result<OwnedFd, SubPathError> {
     verify(subpath)?;
-    let failed = |error: io::Error| format!("subPath {subpath:?}: {error}");
+    let failed = |cause: io::Error| SubPathError::Io { subpath: subpath.to_owned(), cause };
     let errno = |error: Errno| match error {
-        Errno::EXDEV | Errno::ELOOP => format!("subPath {subpath:?} points outside the volume"),
+        Errno::EXDEV | Errno::ELOOP => SubPathError::Escapes { subpath: subpath.to_owned() },
         error => failed(error.into()),
     };
     let flags = OFlag::O_PATH | OFlag::O_CLOEXEC;
@@ -110,7 +123,7 @@ mod tests {
 
     use super::*;
 
-    fn leads_to(volume: &Path, subpath: &str) -> Result<PathBuf, String> {
+    fn leads_to(volume: &Path, subpath: &str) -> Result<PathBuf, SubPathError> {
         open_in_volume(volume, subpath).map(|found| fs::read_link(descriptor(&found)).unwrap())
     }
 
@@ -131,13 +144,13 @@ mod tests {
             let link = volume.join("out");
             symlink(target, &link).unwrap();
             for subpath in ["out", "out/passwd"] {
-                let refused = leads_to(&volume, subpath).unwrap_err();
+                let refused = leads_to(&volume, subpath).unwrap_err().to_string();
                 assert_eq!(refused, format!("subPath {subpath:?} points outside the volume"), "{target}");
             }
             fs::remove_file(link).unwrap();
         }
-        assert!(leads_to(&volume, "../x").is_err());
-        assert!(leads_to(&volume, "/x").is_err());
+        assert!(matches!(leads_to(&volume, "../x"), Err(SubPathError::HasParentDir { .. })));
+        assert!(matches!(leads_to(&volume, "/x"), Err(SubPathError::Absolute { .. })));
         assert!(!root.join("outside").exists());
     }
 
@@ -156,7 +169,7 @@ mod tests {
         symlink("/etc", volume.join("data")).unwrap();
         assert_eq!(fs::read_to_string(target.join("own")).unwrap(), "mine");
         assert!(!target.join("passwd").exists());
-        assert!(bind(&volume, "data", &target).is_err(), "the next instance is refused");
+        assert!(matches!(bind(&volume, "data", &target), Err(SubPathError::Escapes { .. })), "the next instance is refused");
         // A file can replace a directory.
         bind(&volume, "moved/own", &target).unwrap();
         assert_eq!(fs::read_to_string(&target).unwrap(), "mine");

@@ -10,7 +10,7 @@ use trireme_containers::{
 pub use super::record::Medium;
 use super::record::{ClaimedVolume, VolumeRecord};
 
-/// Capacity and free space are those of the file system that contains the volume.
+/// Capacity and free space refer to the file system that contains the volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VolumeUsage {
     pub name: String,

@@ -1,4 +1,4 @@
-//! Gets room on the node for a pod before anything of it starts, or rejects the pod.
+//! Admits a pod to the node before anything of it starts, or rejects the pod.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,16 +6,17 @@ use futures::future::join_all;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::Api;
 use tokio::time::{sleep, timeout};
-use tokio_util::sync::CancellationToken;
+
 use trireme_controlloop::EventKind;
 
 use super::state::{Interrupted, Progress, Worker};
 use crate::{
     context::AgentContext,
+    latch::Latch,
     pod::{
         admission::NodeView,
         allocation::Allocation,
-        ledger::{Ending, PREEMPTION_MESSAGE},
+        ledger::{Admitted, KillRequest, PREEMPTION_MESSAGE},
         model,
         observed::ObservedPod,
         plan::{PodView, terminal_phase},
@@ -30,7 +31,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 impl Worker {
     /// Invariant: a pod is checked once. Its start time shows that it has passed, whatever has happened to the node since.
     pub fn adopt_if_started(&mut self) {
-        let pod = Arc::clone(&self.handled);
+        let pod = Arc::clone(&self.last_seen_pod);
         if pod.status.as_ref().is_some_and(|status| status.start_time.is_some()) {
             self.adopt(&pod);
         }
@@ -39,7 +40,7 @@ impl Worker {
     fn adopt(&mut self, pod: &Arc<Pod>) {
         self.tracked.allocation = Allocation::restore(pod, self.pod_dir().as_deref());
         self.is_admitted = true;
-        self.agent.ledger.keep(&self.allocated(pod));
+        self.agent.ledger.admit_unchecked(&self.allocated(pod));
         self_fencing::pods::adopt(&self.agent, pod);
     }
 
@@ -48,12 +49,19 @@ impl Worker {
         if self.is_admitted { self.tracked.allocation.apply(pod) } else { Arc::clone(pod) }
     }
 
-    /// Admits or resizes a pod that should run, and notes the failure of one that the node ends.
-    pub async fn allocate(
+    /// Brings the pod's reservation up to date. Depending on the pod, this does one of the following:
+    ///
+    /// - It admits a new pod, or rejects it. This may wait for other pods to stop.
+    /// - It does the next step of a resize.
+    /// - It records the failure of a pod that the node has decided to kill. The next plan then terminates the pod.
+    ///
+    /// Only a resize changes anything in the runtime. So all other cases return [`Progress::Unchanged`], and the caller goes on to plan
+    /// with what it has observed. A rejection is no error here: it is recorded in `tracked.failure`.
+    pub async fn admit_or_resize(
         &mut self,
         pod: &Arc<Pod>,
         observed: &ObservedPod,
-        ending: Option<Box<Ending>>,
+        kill_request: Option<Box<KillRequest>>,
     ) -> Result<Progress, Interrupted> {
         if !self.is_admitted && !observed.sandboxes.is_empty() {
             // An earlier agent has started the pod and could not report it.
@@ -61,25 +69,29 @@ impl Worker {
         }
         let view = PodView { pod, observed, tracked: &self.tracked, now: self.agent.clock.now() };
         // Containers that have exited at the node's request have not finished their work.
-        let was_ending =
-            ending.as_ref().is_some_and(|ending| pod.status.iter().any(|status| status.reason.as_deref() == Some(ending.reason)));
-        if self.tracked.failure.is_some() || model::has_ended(pod) || terminal_phase(view).is_some() && !was_ending {
-            return Ok(Progress::None);
+        let was_being_killed = kill_request
+            .as_ref()
+            .is_some_and(|kill_request| pod.status.iter().any(|status| status.reason.as_deref() == Some(kill_request.reason)));
+        if self.tracked.failure.is_some() || model::has_ended(pod) || (terminal_phase(view).is_some() && !was_being_killed) {
+            return Ok(Progress::Unchanged);
         }
-        match ending {
-            Some(ending) => {
-                self.tracked.failure = Some(PodFailure::new(ending.reason, ending.message));
-                self.tracked.disruption = ending.disruption;
+        match kill_request {
+            Some(kill_request) => {
+                self.tracked.failure = Some(PodFailure::new(kill_request.reason, kill_request.message));
+                self.tracked.disruption = kill_request.disruption;
             }
             None if pod.metadata.deletion_timestamp.is_some() => {}
             // Boxed, so that the many workers that never get here stay small.
             None if self.is_admitted => return Box::pin(self.resize(pod, observed)).await,
-            None => match self.interruptible(Box::pin(wait_for_room(&self.agent, pod))).await? {
-                Ok(()) => (self.is_admitted, self.tracked.allocation) = (true, Allocation::of(pod)),
+            None => match self.interruptible(Box::pin(wait_for_admission(&self.agent, pod))).await? {
+                Ok(()) => {
+                    self.is_admitted = true;
+                    self.tracked.allocation = Allocation::of(pod);
+                }
                 Err(refusal) => self.reject(pod, refusal),
             },
         }
-        Ok(Progress::None)
+        Ok(Progress::Unchanged)
     }
 
     pub fn reject(&mut self, pod: &Pod, refusal: PodFailure) {
@@ -89,28 +101,37 @@ impl Worker {
 }
 
 /// Returns when the pod may start, or why it never will.
-async fn wait_for_room(agent: &AgentContext, pod: &Arc<Pod>) -> Result<(), PodFailure> {
-    let admit = |node: &NodeView| match agent.config.is_shutting_down() {
-        true => Err(PodFailure::new("NodeShutdown", "Pod was rejected as the node is shutting down.")),
-        false => agent.ledger.admit(pod, node),
-    };
-    agent.ledger.complete.cancelled().await;
-    let known = agent.node.subscribe().wait_for(Option::is_some).await.ok().and_then(|node| node.clone());
-    // The scheduler may have seen a newer Node, so no pod is rejected or preempted because of an old one.
-    let admitted = match known.filter(|_| !model::is_critical(pod)).map(|node| admit(&node)) {
-        Some(Ok(admitted)) => admitted,
-        _ => admit(&current_node(agent).await)?,
+async fn wait_for_admission(agent: &AgentContext, pod: &Arc<Pod>) -> Result<(), PodFailure> {
+    agent.ledger.initial_pods_counted.wait().await;
+    let cached_node = agent.node.subscribe().wait_for(Option::is_some).await.ok().and_then(|node| node.clone());
+    // The scheduler may have seen a newer Node. So the cached Node may admit a pod, but a rejection or a preemption is only decided
+    // on a Node that was just read. Only a critical pod can preempt.
+    let admitted = if let Some(node) = cached_node
+        && !model::is_critical(pod)
+        && let Ok(admitted) = try_admit(agent, pod, &node)
+    {
+        admitted
+    } else {
+        try_admit(agent, pod, &current_node(agent).await)?
     };
     for victim in &admitted.preempted {
         agent.recorder.pod(victim, EventKind::Warning, "Preempting", PREEMPTION_MESSAGE);
     }
     if !admitted.predecessors.is_empty() {
         agent.recorder.pod(pod, EventKind::Normal, "WaitingForPods", "Waiting for other pods on the node to stop");
-        join_all(admitted.predecessors.iter().map(CancellationToken::cancelled)).await;
+        join_all(admitted.predecessors.iter().map(Latch::wait)).await;
     }
     Ok(())
 }
 
+fn try_admit(agent: &AgentContext, pod: &Arc<Pod>, node: &NodeView) -> Result<Admitted, PodFailure> {
+    if agent.config.is_shutting_down() {
+        return Err(PodFailure::new("NodeShutdown", "Pod was rejected as the node is shutting down."));
+    }
+    agent.ledger.admit(pod, node)
+}
+
+/// Reads the Node from the API, and retries until that succeeds.
 async fn current_node(agent: &AgentContext) -> NodeView {
     let nodes: Api<Node> = Api::all(agent.client.clone());
     loop {

@@ -17,7 +17,7 @@ mod terminate;
 pub mod termination_message;
 mod volumes;
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
@@ -26,11 +26,11 @@ use tokio::{
     time::Instant,
 };
 use tokio_util::sync::CancellationToken;
-use tracing::{Instrument, debug_span};
+use tracing::{Instrument, Span, debug_span, instrument::Instrumented};
 use trireme_controlloop::EventKind;
 
 use self::{
-    publish::Publication,
+    publish::StatusUpdate,
     state::{Finished, Interrupted, Progress, Worker},
 };
 use crate::{
@@ -46,7 +46,7 @@ use crate::{
 };
 
 /// How long no status is written after an image has changed. As with the kubelet, a quick replacement leaves the pod ready.
-const IMAGE_CHANGE_PAUSE: Duration = Duration::from_secs(1);
+const IMAGE_CHANGE_DELAY: Duration = Duration::from_secs(1);
 
 /// When a worker looks at its pod again.
 enum NextSync {
@@ -69,11 +69,11 @@ pub fn new(
     shutdown: CancellationToken,
 ) -> (WorkerHandle, impl Future<Output = ()> + Send) {
     let identity = model::identity(&desired.pod);
-    let handled = Arc::clone(&desired.pod);
+    let last_seen_pod = Arc::clone(&desired.pod);
     let (sender, receiver) = watch::channel(desired);
-    let (publications, published) = watch::channel(Publication::default());
+    let (status_updates, published) = watch::channel(StatusUpdate::default());
     let wake = Arc::new(Notify::new());
-    // Both parts are boxed, because a future that is moved into another one takes its room twice there.
+    // Both parts are boxed, because a future that is moved into another one takes twice its size there.
     let publisher = Box::pin(publish::run(Arc::clone(&agent), receiver.clone(), published));
     let pod_cidrs = agent.pod_cidrs.subscribe();
     agent.ledger.register(&identity.uid, sender.clone(), Arc::clone(&wake));
@@ -87,10 +87,10 @@ pub fn new(
         volumes: None,
         retry: None,
         withheld_phase: None,
-        handled,
+        last_seen_pod,
         desired: receiver,
         wake: Arc::clone(&wake),
-        publications,
+        status_updates,
         pod_cidrs,
         tracked: TrackedPod::default(),
         stop_attempts: Arc::default(),
@@ -114,11 +114,12 @@ impl Worker {
     async fn run(mut self: Box<Self>) {
         let started = self.desired.borrow().pod.status.as_ref().and_then(|status| status.start_time.as_ref()).map(|time| time.0);
         self.tracked.start_time = Some(started.unwrap_or_else(|| self.agent.clock.now()));
-        let pod = Arc::clone(&self.handled);
-        if self.interruptible(Box::pin(self_fencing::pods::wait_until_safe(&self.agent, &pod))).await
-            == Err(Interrupted::Shutdown)
-        {
-            return;
+        let pod = Arc::clone(&self.last_seen_pod);
+        let fenced = self.interruptible(Box::pin(self_fencing::pods::wait_for_fencing_lease(&self.agent, &pod))).await;
+        match fenced {
+            Err(Interrupted::Shutdown) => return,
+            // A pod that must stop needs no lease: `sync_pod` only tears it down, and starts nothing.
+            Ok(()) | Err(Interrupted::PodStopping) => {}
         }
         drop(pod);
         // A waiting pod does not hold the memory of the steps.
@@ -134,24 +135,24 @@ impl Worker {
     /// Brings the pod closer to its spec, and returns when to look at it again.
     ///
     /// It reads the sandbox and the containers from the runtime, admits the pod or its new size, and asks [`plan::decide`] what to
-    /// do. It then publishes the status and executes the steps, such as creating the sandbox or starting a container. After any
+    /// do. It then queues the status and executes the steps, such as creating the sandbox or starting a container. After any
     /// progress the worker calls it again at once, so a pod's start takes several calls. A pod that is gone from the API, or that
     /// has stopped, is only cleaned up.
     ///
     /// Each call begins with what the runtime reports, and not with what the last call intended. So a failed step is simply tried
     /// again, and a restarted agent continues with the containers that it finds.
     ///
-    /// A step that waits, such as an image pull, is interrupted when the pod is deleted or the agent shuts down. The steps are boxed,
+    /// A step that waits, such as an image pull, is interrupted when the pod must stop or the agent shuts down. The steps are boxed,
     /// because most of them are rare and have large futures.
     async fn sync_pod(&mut self) -> Result<NextSync, Finished> {
-        let DesiredPod { pod, presence, ending } = self.desired.borrow_and_update().clone();
-        if !images(&self.handled).eq(images(&pod)) {
-            self.publications.send_modify(|publication| publication.not_before = Some(Instant::now() + IMAGE_CHANGE_PAUSE));
+        let DesiredPod { pod, presence, kill_request } = self.desired.borrow_and_update().clone();
+        if !images(&self.last_seen_pod).eq(images(&pod)) {
+            self.status_updates.send_modify(|update| update.not_before = Some(Instant::now() + IMAGE_CHANGE_DELAY));
         }
         self.reset_back_off_of_changed_images(&pod);
-        self.handled = Arc::clone(&pod);
+        self.last_seen_pod = Arc::clone(&pod);
         if presence == Presence::Gone {
-            return Box::pin(self.clean_up(&pod)).instrument(debug_span!("clean_up")).await.map(|()| NextSync::Now);
+            return step(debug_span!("clean_up"), self.clean_up(&pod)).await.map(|()| NextSync::Now);
         }
         if self.tracked.termination == Some(Termination::Stopped) {
             if pod.metadata.deletion_timestamp.is_some() {
@@ -161,7 +162,7 @@ impl Worker {
             }
             return Ok(NextSync::AfterChange { wake_at: None });
         }
-        let observed = match Box::pin(self.observe(&pod)).instrument(debug_span!("observe")).await {
+        let observed = match step(debug_span!("observe"), self.observe(&pod)).await {
             Ok(observed) => observed,
             Err(error) => {
                 tracing::warn!(pod = model::display(&self.identity), %error, "failed to read the pod's state; retrying");
@@ -173,9 +174,9 @@ impl Worker {
         if let Some(drivers) = &self.agent.drivers {
             self.tracked.device_health = drivers.devices.health(&pod);
         }
-        match Box::pin(self.allocate(&pod, &observed, ending)).instrument(debug_span!("allocate")).await {
-            Ok(Progress::None) => {}
-            Ok(Progress::Made) | Err(Interrupted::Deleted) => return Ok(NextSync::Now),
+        match step(debug_span!("allocate"), self.admit_or_resize(&pod, &observed, kill_request)).await {
+            Ok(Progress::Unchanged) => {}
+            Ok(Progress::Changed) | Err(Interrupted::PodStopping) => return Ok(NextSync::Now),
             Err(Interrupted::Shutdown) => return Err(Finished),
         }
         let pod = self.allocated(&pod);
@@ -186,18 +187,18 @@ impl Worker {
                     self.agent.recorder.pod(&pod, EventKind::Normal, failure.event_reason(), failure.message.clone());
                     self.tracked.failure = Some(failure);
                 }
-                Box::pin(self.terminate(&pod)).instrument(debug_span!("terminate")).await.map(|()| NextSync::Now)
+                step(debug_span!("terminate"), self.terminate(&pod)).await.map(|()| NextSync::Now)
             }
             Decision::Continue { steps, wake_at } => {
                 self.record_back_offs(&pod, &steps);
-                self.publish(&pod, &observed);
+                self.queue_status(&pod, &observed);
                 Box::pin(self.refresh_volumes(&pod, &observed)).await;
                 let started = Instant::now();
-                let progress = Box::pin(self.execute(&pod, &observed, steps)).instrument(debug_span!("execute")).await;
+                let progress = step(debug_span!("execute"), self.execute(&pod, &observed, steps)).await;
                 self.agent.counters.observe_steps(started.elapsed());
                 match progress {
-                    Ok(Progress::Made) | Err(Interrupted::Deleted) => Ok(NextSync::Now),
-                    Ok(Progress::None) => Ok(NextSync::AfterChange { wake_at }),
+                    Ok(Progress::Changed) | Err(Interrupted::PodStopping) => Ok(NextSync::Now),
+                    Ok(Progress::Unchanged) => Ok(NextSync::AfterChange { wake_at }),
                     Err(Interrupted::Shutdown) => Err(Finished),
                 }
             }
@@ -207,27 +208,27 @@ impl Worker {
     /// Waits for a change of the pod, or until `wake_at`.
     async fn wait(&mut self, wake_at: Option<Timestamp>) -> Result<(), Finished> {
         let resync = self.agent.config.resync_interval.min(self.retry.unwrap_or(Duration::MAX));
-        self.retry = self.retry.map(|pause| pause.saturating_mul(2));
+        self.retry = self.retry.map(|delay| delay.saturating_mul(2));
         let until_wake =
             wake_at.map(|at| Duration::try_from(at.duration_since(self.agent.clock.now())).unwrap_or(Duration::ZERO));
         // One millisecond longer, so that `wake_at` has certainly passed.
-        let pause = until_wake.map_or(resync, |pause| (pause + Duration::from_millis(1)).min(resync));
-        let deadline = Instant::now() + pause;
+        let delay = until_wake.map_or(resync, |delay| (delay + Duration::from_millis(1)).min(resync));
+        let deadline = Instant::now() + delay;
         loop {
             tokio::select! {
                 () = self.shutdown.cancelled() => return Err(Finished),
                 changed = self.desired.changed() => {
                     changed.map_err(|_| Finished)?;
                     let desired = self.desired.borrow_and_update();
-                    let must_end = (desired.ending.is_some() || model::has_ended(&desired.pod)) && self.tracked.termination.is_none();
-                    if desired.presence == Presence::Gone || must_end || is_relevant_change(&self.handled, &desired.pod) {
+                    let must_terminate = (desired.kill_request.is_some() || model::has_ended(&desired.pod)) && self.tracked.termination.is_none();
+                    if desired.presence == Presence::Gone || must_terminate || is_relevant_change(&self.last_seen_pod, &desired.pod) {
                         return Ok(());
                     }
                     // The older copy of the pod need not stay in memory.
-                    self.handled = Arc::clone(&desired.pod);
+                    self.last_seen_pod = Arc::clone(&desired.pod);
                     drop(desired);
-                    if self.is_admitted && Arc::ptr_eq(&self.allocated(&self.handled), &self.handled) {
-                        self.agent.ledger.refresh(&self.handled);
+                    if self.is_admitted && Arc::ptr_eq(&self.allocated(&self.last_seen_pod), &self.last_seen_pod) {
+                        self.agent.ledger.refresh(&self.last_seen_pod);
                     }
                 }
                 () = self.wake.notified() => return Ok(()),
@@ -236,6 +237,11 @@ impl Worker {
             }
         }
     }
+}
+
+/// Boxes a step of `sync_pod`, and runs it in a span of its own.
+fn step<F: Future>(span: Span, future: F) -> Instrumented<Pin<Box<F>>> {
+    Box::pin(future).instrument(span)
 }
 
 fn images(pod: &Pod) -> impl Iterator<Item = &Option<String>> {

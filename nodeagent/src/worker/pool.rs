@@ -108,10 +108,10 @@ impl Workers {
                     });
                 }
             }
-            // From now on, what belongs to no known pod can be removed.
+            // All pods of the node are known. So new pods can be admitted, and whatever belongs to no pod can be removed.
             Update::Listed => {
                 self.agent.synced.store(true, Ordering::Relaxed);
-                self.agent.ledger.complete.cancel();
+                self.agent.ledger.initial_pods_counted.set();
             }
         }
     }

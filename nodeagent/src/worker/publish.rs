@@ -22,14 +22,14 @@ use crate::{
 
 /// What the publisher must write.
 #[derive(Clone, Debug, Default)]
-pub struct Publication {
+pub struct StatusUpdate {
     pub status: Option<Arc<PodStatus>>,
     pub deletion: Deletion,
     /// Nothing is written before this time.
     pub not_before: Option<Instant>,
 }
 
-impl Publication {
+impl StatusUpdate {
     /// Whether it says no more than that the containers have yet to start.
     fn is_preliminary(&self) -> bool {
         let is_waiting = |status: &PodStatus| {
@@ -57,8 +57,8 @@ pub const CONCURRENT_WRITES: usize = 4;
 /// How long a worker's first status may wait for a container to start. A pod that starts in this time needs one write less.
 const FIRST_STATUS_DELAY: Duration = Duration::from_millis(250);
 
-/// Writes the newest publication until the pod is gone or the worker has ended. Retries failures with back-off.
-pub async fn run(agent: Arc<AgentContext>, mut desired: watch::Receiver<DesiredPod>, mut wanted: watch::Receiver<Publication>) {
+/// Writes the newest update until the pod is gone or the worker has ended. Retries failures with back-off.
+pub async fn run(agent: Arc<AgentContext>, mut desired: watch::Receiver<DesiredPod>, mut wanted: watch::Receiver<StatusUpdate>) {
     let _ = tokio::time::timeout(FIRST_STATUS_DELAY, wanted.wait_for(|first| !first.is_preliminary())).await;
     let mut known: Arc<Pod> = Arc::clone(&desired.borrow_and_update().pod);
     let mut failures: u32 = 0;
@@ -68,14 +68,14 @@ pub async fn run(agent: Arc<AgentContext>, mut desired: watch::Receiver<DesiredP
             tokio::time::sleep_until(time).await;
         }
         let permit = agent.status_writes.acquire().await;
-        let publication = wanted.borrow_and_update().clone();
-        let response = tokio::time::timeout(REQUEST_TIMEOUT, Box::pin(publish(&agent, &mut known, &publication))).await;
+        let update = wanted.borrow_and_update().clone();
+        let response = tokio::time::timeout(REQUEST_TIMEOUT, Box::pin(write_status(&agent, &mut known, &update))).await;
         drop(permit);
         match response.unwrap_or_else(|_| Err(kube::Error::Service("the request timed out".into()))) {
             Ok(PublishResult::Written) => failures = 0,
             Ok(PublishResult::PodIsGone) => {
                 failures = 0;
-                known = Arc::new(Pod { status: publication.status.as_deref().cloned(), ..(*known).clone() });
+                known = Arc::new(Pod { status: update.status.as_deref().cloned(), ..(*known).clone() });
             }
             Err(error) => {
                 failures += 1;
@@ -85,7 +85,7 @@ pub async fn run(agent: Arc<AgentContext>, mut desired: watch::Receiver<DesiredP
                 continue;
             }
         }
-        drop(publication);
+        drop(update);
         tokio::select! {
             changed = wanted.changed() => if changed.is_err() { return },
             changed = desired.changed() => {
@@ -104,14 +104,17 @@ enum PublishResult {
     PodIsGone,
 }
 
-async fn publish(agent: &AgentContext, known: &mut Arc<Pod>, publication: &Publication) -> Result<PublishResult, kube::Error> {
+async fn write_status(agent: &AgentContext, known: &mut Arc<Pod>, update: &StatusUpdate) -> Result<PublishResult, kube::Error> {
     let namespace = known.metadata.namespace.as_deref().unwrap_or_default();
     let name = known.metadata.name.as_deref().unwrap_or_default();
     let uid = known.metadata.uid.clone().unwrap_or_default();
     let pods: Api<Lean<Pod>> = Api::namespaced(agent.client.clone(), namespace);
-    // A final phase stays, also if somebody else has set it while the containers run.
-    let final_phase = known.status.as_ref().and_then(|status| status.phase.clone()).filter(|_| model::has_ended(known));
-    let status = publication.status.as_deref().cloned().map(|status| PodStatus { phase: final_phase.or(status.phase), ..status });
+    // A final phase stays, even if somebody else has set it while the containers run.
+    let final_phase = match &known.status {
+        Some(status) if model::has_ended(known) => status.phase.clone(),
+        _ => None,
+    };
+    let status = update.status.as_deref().cloned().map(|status| PodStatus { phase: final_phase.or(status.phase), ..status });
     if let Some(status) = &status
         && let Some(mut patch) = status_patch(known.status.as_ref().unwrap_or(&PodStatus::default()), status)
     {
@@ -133,7 +136,7 @@ async fn publish(agent: &AgentContext, known: &mut Arc<Pod>, publication: &Publi
             Err(error) => return Err(error),
         }
     }
-    if publication.deletion == Deletion::Due {
+    if update.deletion == Deletion::Due {
         let name = known.metadata.name.clone().unwrap_or_default();
         let same_uid = Preconditions { uid: Some(uid), resource_version: None };
         match pods.delete(&name, &DeleteParams::default().grace_period(0).preconditions(same_uid)).await {
@@ -160,9 +163,9 @@ async fn send_status(pods: &Api<Lean<Pod>>, name: &str, mut patch: Value) -> Res
     }
 }
 
-fn with_foreign_conditions(answered: Option<PodStatus>, sent: &PodStatus) -> PodStatus {
+fn with_foreign_conditions(returned: Option<PodStatus>, sent: &PodStatus) -> PodStatus {
     let mut status = sent.clone();
-    let others = answered.and_then(|answered| answered.conditions).unwrap_or_default();
+    let others = returned.and_then(|returned| returned.conditions).unwrap_or_default();
     let conditions = status.conditions.get_or_insert_default();
     for condition in others {
         if !conditions.iter().any(|own| own.type_ == condition.type_) {

@@ -20,8 +20,9 @@ const MIN_RESTART_INTERVAL: Duration = Duration::from_secs(1);
 impl Worker {
     /// The instances that ask for the restart go last, so that the next attempt, or the next agent, completes it.
     pub async fn restart_all(&mut self, pod: &Pod, observed: &ObservedPod) -> Result<Progress, Interrupted> {
-        let slots = model::all_slots(pod);
-        let takes_part = |name: &str| slots.iter().any(|slot| slot.name() == name && slot.role != Role::Ephemeral);
+        let all_declared = model::all_containers(pod);
+        let takes_part =
+            |name: &str| all_declared.iter().any(|declared| declared.name() == name && declared.role != Role::Ephemeral);
         let triggers: Vec<&ContainerStatus> = triggers(pod, observed).collect();
         // The oldest first, so that `removed` ends with the newest.
         let mut instances: Vec<_> = observed.containers.iter().rev().filter(|instance| takes_part(&instance.name)).collect();
@@ -37,12 +38,12 @@ impl Worker {
             triggers.first().and_then(|trigger| Duration::try_from(agent.clock.now().duration_since(trigger.created_at)).ok());
         let pause = tokio::time::sleep(MIN_RESTART_INTERVAL.saturating_sub(age.unwrap_or_default()));
         let (stopped, ()) = self.interruptible(futures::future::join(join_all(stops), pause)).await?;
-        if self.log_failure(stopped.into_iter().collect()) == Progress::None {
-            return Ok(Progress::None);
+        if self.log_failure(stopped.into_iter().collect()) == Progress::Unchanged {
+            return Ok(Progress::Unchanged);
         }
         for instance in instances {
-            if self.log_failure(self.agent.runtime.remove_container(&instance.id).await) == Progress::None {
-                return Ok(Progress::None);
+            if self.log_failure(self.agent.runtime.remove_container(&instance.id).await) == Progress::Unchanged {
+                return Ok(Progress::Unchanged);
             }
             let tracked = self.tracked.container(&instance.name);
             tracked.waiting = None;
@@ -51,6 +52,6 @@ impl Worker {
                 self.remove_log(&older);
             }
         }
-        Ok(Progress::Made)
+        Ok(Progress::Changed)
     }
 }

@@ -17,7 +17,7 @@ use crate::{
     drivers::host::on_own_thread,
     pod::{
         deadline, model,
-        model::Slot,
+        model::DeclaredContainer,
         observed::ObservedPod,
         tracked::{TrackedContainer, WaitReason, Waiting},
     },
@@ -33,10 +33,10 @@ struct StartAttempt {
     exited_at: Option<Timestamp>,
 }
 
-/// The text of the event `Failed`. Volumes and hooks have events of their own.
+/// The text of the event `Failed`. A hook has an event of its own.
 fn event_text(waiting: &Waiting) -> Option<String> {
     match waiting.reason {
-        WaitReason::ContainerCreating | WaitReason::PostStartHookError => None,
+        WaitReason::PostStartHookError => None,
         // Like the kubelet, show only the reason here. Another event has the cause.
         WaitReason::ErrImagePull
         | WaitReason::ImagePullBackOff
@@ -47,6 +47,7 @@ fn event_text(waiting: &Waiting) -> Option<String> {
 }
 
 impl Worker {
+    /// Tries to start one container, and records in its status and in events why it has to wait if that fails.
     pub async fn start_container(
         &mut self,
         pod: &Arc<Pod>,
@@ -55,22 +56,28 @@ impl Worker {
         attempt: u32,
         exited_at: Option<Timestamp>,
     ) -> Result<Progress, Interrupted> {
-        let slots = model::all_slots(pod);
-        let (Some(slot), Some(sandbox)) = (slots.iter().find(|slot| slot.name() == name), observed.ready_sandbox()) else {
-            return Ok(Progress::None);
+        let all_declared = model::all_containers(pod);
+        let (Some(declared), Some(sandbox)) =
+            (all_declared.iter().find(|declared| declared.name() == name), observed.ready_sandbox())
+        else {
+            return Ok(Progress::Unchanged);
         };
         let mut tracked = std::mem::take(self.tracked.container(name));
         let starting =
-            self.try_start(pod, observed, slot, &sandbox.id, StartAttempt { number: attempt, exited_at }, &mut tracked);
+            self.try_start(pod, observed, declared, &sandbox.id, StartAttempt { number: attempt, exited_at }, &mut tracked);
         let result = starting.instrument(tracing::debug_span!("start", container = name, attempt)).await;
-        // The kubelet waits for the volumes before it creates the sandbox.
-        let waits_for_volumes =
-            matches!(&result, Err(StartError::Waiting(waiting)) if waiting.reason == WaitReason::ContainerCreating);
+        // Kubernetes' kubelet mounts the volumes before it creates the sandbox, while this agent mounts them afterwards. To keep the
+        // metric comparable, a wait for volumes does not count as the first attempt to start a container in a new sandbox.
+        let waits_for_volumes = matches!(result, Err(StartError::VolumesNotReady));
         let is_first = !waits_for_volumes && std::mem::take(&mut self.is_sandbox_new);
         let progress = match result {
             Ok(()) => {
                 tracked.waiting = None;
-                Ok(Progress::Made)
+                Ok(Progress::Changed)
+            }
+            Err(StartError::VolumesNotReady) => {
+                tracked.waiting = None;
+                Ok(Progress::Unchanged)
             }
             Err(StartError::Waiting(waiting)) => {
                 if is_first {
@@ -79,40 +86,45 @@ impl Worker {
                 if let Some(text) = event_text(&waiting) {
                     self.agent.recorder.container(pod, name, EventKind::Warning, "Failed", text);
                 }
-                tracked.waiting = (waiting.reason != WaitReason::ContainerCreating).then_some(waiting);
-                Ok(Progress::None)
+                tracked.waiting = Some(waiting);
+                Ok(Progress::Unchanged)
             }
             Err(StartError::Interrupted(interrupted)) => Err(interrupted),
         };
         *self.tracked.container(name) = tracked;
-        if progress == Ok(Progress::None)
+        if progress == Ok(Progress::Unchanged)
             && let Ok(observed) = self.observe(pod).await
         {
-            self.publish(pod, &observed);
+            self.queue_status(pod, &observed);
         }
         progress
     }
 
+    /// Does all steps of a start: it sets up the pod's volumes, gets the container's image, builds the configuration, creates and
+    /// starts the container, and runs the `postStart` hook.
+    ///
+    /// Nothing is undone after a failure, except that a failed hook kills the container. The next attempt repeats all steps, and
+    /// finds the volumes and images that are already there.
     async fn try_start(
         &mut self,
         pod: &Arc<Pod>,
         observed: &ObservedPod,
-        slot: &Slot<'_>,
+        declared: &DeclaredContainer<'_>,
         sandbox: &str,
         StartAttempt { number: attempt, exited_at }: StartAttempt,
         tracked: &mut TrackedContainer,
     ) -> Result<(), StartError> {
-        let images = self.interruptible(images::ensure_for_volumes(&self.agent, pod, slot, tracked)).await??;
-        self.make_volumes(pod, observed, images).await.inspect_err(|_| self.retry_soon())?;
+        let volume_images = self.interruptible(images::ensure_volume_images(&self.agent, pod, declared, tracked)).await??;
+        self.make_volumes(pod, observed, volume_images).await.inspect_err(|_| self.retry_soon())?;
         self.retry = None;
-        let image = self.interruptible(images::ensure(&self.agent, pod, slot, tracked)).await??;
+        let image = self.interruptible(images::ensure_container_image(&self.agent, pod, declared, tracked)).await??;
         if let Some(exited_at) = exited_at {
             tracked.restarts.advance(exited_at, self.agent.clock.now());
         }
         let services = self.service_variables(pod).await?;
-        let devices = self.container_devices(pod, slot).await?;
+        let devices = self.container_devices(pod, declared).await?;
         let pod_ips = prepare::addresses(&self.agent, pod, observed);
-        let target = match model::target_container(pod, slot.name()) {
+        let target = match model::target_container(pod, declared.name()) {
             Some(target) => match observed.latest(target) {
                 Some(container) if container.state == ContainerState::Running => Some(container.id.clone()),
                 _ => return Err(Waiting::misconfigured(format!("target container {target} is not running")).into()),
@@ -121,7 +133,7 @@ impl Worker {
         };
         let inputs = prepare::ContainerInputs {
             pod: Arc::clone(pod),
-            container: slot.name().to_owned(),
+            container: declared.name().to_owned(),
             attempt,
             referenced: Arc::clone(&self.referenced),
             services,
@@ -132,9 +144,9 @@ impl Worker {
         };
         let mut config = self.container_config(inputs).await?;
         devices.apply(&mut config);
-        let attempt_of_sandbox = observed.ready_sandbox().map_or(0, |sandbox| sandbox.attempt);
-        let sandbox_config = prepare::sandbox_config(&self.agent, pod, attempt_of_sandbox);
-        let name = slot.name();
+        let sandbox_attempt = observed.ready_sandbox().map_or(0, |sandbox| sandbox.attempt);
+        let sandbox_config = prepare::sandbox_config(&self.agent, pod, sandbox_attempt);
+        let name = declared.name();
         let created = self.agent.runtime.create_container(sandbox, &sandbox_config, &config).await;
         let id = created.map_err(|error| Waiting { reason: WaitReason::CreateContainerError, message: error.to_string() })?;
         self.agent.recorder.container(pod, name, EventKind::Normal, "Created", "Container created");
@@ -145,7 +157,7 @@ impl Worker {
             logs.add_container(&self.identity, name, attempt, &id);
         }
         self.agent.recorder.container(pod, name, EventKind::Normal, "Started", "Container started");
-        self.post_start(pod, slot, &id, pod_ips.first().map_or("", String::as_str)).await
+        self.post_start(pod, declared, &id, pod_ips.first().map_or("", String::as_str)).await
     }
 
     /// Sub paths and nested mounts are prepared inside the volumes, where a dead server can make a call hang.
@@ -154,17 +166,17 @@ impl Worker {
         let agent = Arc::clone(&self.agent);
         let build = move || prepare::container_config(&agent, &inputs);
         let config = if may_hang {
-            self.interruptible(on_own_thread(move || Ok(build()))).await?.unwrap_or_else(|error| Err(error.to_string()))
+            self.interruptible(on_own_thread(move || Ok(build()))).await?.map_err(Waiting::misconfigured)?
         } else {
             build()
         };
         Ok(config.map_err(Waiting::misconfigured)?)
     }
 
-    async fn container_devices(&self, pod: &Pod, slot: &Slot<'_>) -> Result<ContainerDevices, StartError> {
+    async fn container_devices(&self, pod: &Pod, declared: &DeclaredContainer<'_>) -> Result<ContainerDevices, StartError> {
         let Some(drivers) = &self.agent.drivers else { return Ok(ContainerDevices::default()) };
-        let devices = self.interruptible(Box::pin(drivers.devices.for_container(pod, &slot.container))).await?;
-        Ok(devices.map_err(|error| Waiting::misconfigured(error.to_string()))?)
+        let devices = self.interruptible(Box::pin(drivers.devices.for_container(pod, &declared.container))).await?;
+        Ok(devices.map_err(Waiting::misconfigured)?)
     }
 
     /// The variables of Services. Simulated containers have none.
@@ -175,19 +187,20 @@ impl Worker {
         }
     }
 
-    async fn post_start(&self, pod: &Pod, slot: &Slot<'_>, id: &str, address: &str) -> Result<(), StartError> {
+    async fn post_start(&self, pod: &Pod, declared: &DeclaredContainer<'_>, id: &str, address: &str) -> Result<(), StartError> {
         /// Kubernetes has no time limit for postStart hooks. Here a hook fails after this time.
         const TIMEOUT: Duration = Duration::from_secs(3600);
-        let Some(hook) = slot.container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.post_start.as_ref()) else {
+        let Some(hook) = declared.container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.post_start.as_ref()) else {
             return Ok(());
         };
-        let target = ProbeTarget { runtime: &*self.agent.runtime, container: &slot.container, container_id: id, address };
+        let target = ProbeTarget { runtime: &*self.agent.runtime, container: &declared.container, container_id: id, address };
         let hooks = Hooks { pod, target, recorder: &self.agent.recorder };
         let Err(error) = self.interruptible(hooks.run(hook, TIMEOUT)).await? else { return Ok(()) };
-        let name = slot.name();
+        let error = error.to_string();
+        let name = declared.name();
         tracing::warn!(container = name, error, "postStart hook failed; killing the container");
         self.agent.recorder.container(pod, name, EventKind::Warning, "FailedPostStartHook", "PostStartHook failed");
-        self.stop_container(pod, (name, id), address, deadline::grace_period(pod), "FailedPostStartHook".to_owned()).await?;
+        self.stop_container(pod, name, id, address, deadline::grace_period(pod), "FailedPostStartHook".to_owned()).await?;
         Err(Waiting { reason: WaitReason::PostStartHookError, message: error }.into())
     }
 }

@@ -10,7 +10,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use trireme_containers::runtime::{ContainerState, ContainerStatus, PodIdentity, RuntimeError};
 
-use super::{publish::Publication, stop::StopAttempts, termination_message};
+use super::{publish::StatusUpdate, stop::StopAttempts, termination_message};
 use crate::{
     context::AgentContext,
     pod::{
@@ -37,25 +37,25 @@ pub(super) struct Worker {
     pub identity: PodIdentity,
     pub desired: watch::Receiver<DesiredPod>,
     pub wake: Arc<Notify>,
-    pub publications: watch::Sender<Publication>,
+    pub status_updates: watch::Sender<StatusUpdate>,
     /// Set when the node has addresses for pods.
     pub pod_cidrs: watch::Receiver<Option<Vec<String>>>,
     pub tracked: TrackedPod,
-    /// Whether the pod has room on the node.
+    /// Whether the pod has a reservation in the ledger.
     pub is_admitted: bool,
     /// Whether the worker has created a sandbox, and has not tried to start a container in it yet.
     pub is_sandbox_new: bool,
     /// The last status that the worker has generated.
     pub last_status: Option<Arc<PodStatus>>,
-    /// The pod at the last call of `sync_pod`.
-    pub handled: Arc<Pod>,
+    /// The version of the pod that the worker looked at last. The next version is compared with it to find relevant changes.
+    pub last_seen_pod: Arc<Pod>,
     pub probes: Probes,
     pub stop_attempts: Arc<StopAttempts>,
     /// The ConfigMaps, Secrets and tokens of the pod, as last fetched.
     pub referenced: Arc<ReferencedData>,
     /// The volumes, and when they were last updated.
     pub volumes: Option<(PodVolumes, Instant)>,
-    /// The next pause while the pod waits for its volumes or devices. It doubles each time.
+    /// The next delay while the pod waits for its volumes or devices. It doubles each time.
     pub retry: Option<Duration>,
     /// The final phase, while the pod's claims are still prepared.
     pub withheld_phase: Option<String>,
@@ -67,13 +67,16 @@ pub(super) struct Worker {
 pub(super) enum Interrupted {
     /// The agent shuts down.
     Shutdown,
-    /// The pod was deleted or ended, so the step is no longer needed.
-    Deleted,
+    /// The pod was deleted, or the node has decided to kill it, so the step is not needed.
+    PodStopping,
 }
 
 /// Why a container has not started.
 pub(super) enum StartError {
     Interrupted(Interrupted),
+    /// A volume could not be set up, and the event `FailedMount` has said why. The container stays in `ContainerCreating`.
+    VolumesNotReady,
+    /// The container's status shows this reason and message.
     Waiting(Waiting),
 }
 
@@ -96,8 +99,9 @@ pub(super) struct Finished;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
     /// The worker must observe the pod again at once.
-    Made,
-    None,
+    Changed,
+    /// What the worker has observed is still valid. This does not say whether the step succeeded.
+    Unchanged,
 }
 
 impl Worker {
@@ -125,24 +129,25 @@ impl Worker {
             log.set_file_name(format!("{}.termination", container.attempt));
         }
         let message = termination_message::from_file(&log);
-        let slots = model::all_slots(pod);
-        let slot = slots.iter().find(|slot| slot.name() == container.name);
-        let falls_back =
-            slot.and_then(|slot| slot.container.termination_message_policy.as_deref()) == Some("FallbackToLogsOnError");
+        let all_declared = model::all_containers(pod);
+        let declared = all_declared.iter().find(|declared| declared.name() == container.name);
+        let falls_back = declared.and_then(|declared| declared.container.termination_message_policy.as_deref())
+            == Some("FallbackToLogsOnError");
         let message = if message.is_empty() && falls_back && container.exit_code != 0 {
             termination_message::from_log(&container.log_path)
         } else {
             message
         };
-        termination_message::combine(&container.message, &message, slots.len())
+        termination_message::combine(&container.message, &message, all_declared.len())
     }
 
     pub fn pod_dir(&self) -> Option<PathBuf> {
         self.agent.config.data_dir.as_deref().map(|dir| volume::pod_directory(dir, &self.identity.uid))
     }
 
-    /// Generates the pod's status, and passes it to the publisher if it has changed.
-    pub fn publish(&mut self, pod: &Pod, observed: &ObservedPod) {
+    /// Generates the pod's status, and hands it to the publisher if it has changed. This does not wait for the API: the publisher
+    /// writes the newest status in the background.
+    pub fn queue_status(&mut self, pod: &Pod, observed: &ObservedPod) {
         let view = PodView { pod, observed, tracked: &self.tracked, now: self.agent.clock.now() };
         let previous = self.last_status.as_deref().or(pod.status.as_ref());
         let mut status = status::generate(view, &self.agent.facts, previous);
@@ -152,36 +157,36 @@ impl Worker {
             self.withheld_phase = status.phase.replace(kept.to_owned());
         }
         if self.last_status.as_deref() != Some(&status) {
-            let is_pending = |status: &PodStatus| status.phase.as_deref().is_none_or(|phase| phase == "Pending");
-            if let Some(seen) = self.tracked.start_time.filter(|_| previous.is_none_or(is_pending) && !is_pending(&status)) {
+            let leaves_pending = previous.is_none_or(is_pending) && !is_pending(&status);
+            if leaves_pending && let Some(seen) = self.tracked.start_time {
                 self.agent.counters.observe_start(view.now.duration_since(seen).as_secs_f64());
             }
             let status = compact(&status);
             self.last_status = Some(Arc::clone(&status));
-            self.publications.send_modify(|publication| publication.status = Some(status));
+            self.status_updates.send_modify(|update| update.status = Some(status));
         }
     }
 
-    /// Publishes the final phase that [`Self::publish`] has withheld, once the pod's claims are unprepared.
-    pub fn publish_withheld_phase(&mut self) {
+    /// Queues the final phase that [`Self::queue_status`] has withheld, once the pod's claims are unprepared.
+    pub fn queue_withheld_phase(&mut self) {
         if self.has_prepared_claims() {
             return;
         }
         let (Some(phase), Some(last)) = (self.withheld_phase.take(), self.last_status.as_deref()) else { return };
         let status = Arc::new(PodStatus { phase: Some(phase), ..last.clone() });
         self.last_status = Some(Arc::clone(&status));
-        self.publications.send_modify(|publication| publication.status = Some(status));
+        self.status_updates.send_modify(|update| update.status = Some(status));
     }
 
     fn has_prepared_claims(&self) -> bool {
         self.agent.drivers.as_ref().is_some_and(|drivers| drivers.devices.has_claims(&self.identity.uid))
     }
 
-    /// Does work that may take long. Cancels it when the agent shuts down or the pod is deleted.
+    /// Does work that may take long. Cancels it when the agent shuts down or the pod must stop.
     pub async fn interruptible<T>(&self, work: impl Future<Output = T>) -> Result<T, Interrupted> {
         tokio::select! {
             () = self.shutdown.cancelled() => Err(Interrupted::Shutdown),
-            () = deletion(self.desired.clone()) => Err(Interrupted::Deleted),
+            () = wait_until_pod_must_stop(self.desired.clone()) => Err(Interrupted::PodStopping),
             result = work => Ok(result),
         }
     }
@@ -202,17 +207,21 @@ impl Worker {
     /// Logs an error of the runtime. A call without an error counts as progress.
     pub fn log_failure(&self, result: Result<(), RuntimeError>) -> Progress {
         match result {
-            Ok(()) => Progress::Made,
+            Ok(()) => Progress::Changed,
             Err(error) => {
                 tracing::warn!(pod = model::display(&self.identity), %error, "the runtime failed; retrying");
-                Progress::None
+                Progress::Unchanged
             }
         }
     }
 }
 
-/// Returns when the pod has been deleted, marked for deletion or ended by the node.
-async fn deletion(mut desired: watch::Receiver<DesiredPod>) {
+fn is_pending(status: &PodStatus) -> bool {
+    status.phase.as_deref().is_none_or(|phase| phase == "Pending")
+}
+
+/// Returns when the pod is deleted or marked for deletion, or the node decides to kill it.
+async fn wait_until_pod_must_stop(mut desired: watch::Receiver<DesiredPod>) {
     if desired.wait_for(DesiredPod::must_stop).await.is_err() {
         std::future::pending::<()>().await;
     }

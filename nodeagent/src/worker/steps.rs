@@ -40,7 +40,7 @@ impl Worker {
 
     /// A container with a new image does not wait for the delays of the old image.
     pub fn reset_back_off_of_changed_images(&mut self, pod: &Pod) {
-        let (Some(before), Some(after)) = (&self.handled.spec, &pod.spec) else { return };
+        let (Some(before), Some(after)) = (&self.last_seen_pod.spec, &pod.spec) else { return };
         let init_containers = before.init_containers.iter().flatten().zip(after.init_containers.iter().flatten());
         for (before, after) in init_containers.chain(before.containers.iter().zip(&after.containers)) {
             if before.image != after.image {
@@ -51,33 +51,35 @@ impl Worker {
         }
     }
 
+    /// Executes the steps in their order, and returns whether any of them has changed the runtime. A step that fails does not stop
+    /// the later ones; the next plan contains it again. Creating the sandbox ends the call, because the containers need its id.
     pub async fn execute(
         &mut self,
         pod: &Arc<Pod>,
         observed: &ObservedPod,
         steps: Vec<PodAction>,
     ) -> Result<Progress, Interrupted> {
-        let mut progress = Progress::None;
+        let mut progress = Progress::Unchanged;
         // The containers with an old instance that may still start. They get no new instance yet, as two would run then.
         let mut not_removed: Vec<String> = Vec::new();
         for step in steps {
-            let made = match step {
-                PodAction::BackOff { .. } => Progress::None,
+            let step_progress = match step {
+                PodAction::BackOff { .. } => Progress::Unchanged,
                 PodAction::StopSandbox { id } => self.log_failure(self.agent.runtime.stop_sandbox(&id).await),
                 PodAction::RunSandbox { attempt } => return self.run_sandbox(pod, attempt).await,
                 PodAction::RemoveContainer { id } => {
                     let container = observed.containers.iter().find(|container| container.id == id);
-                    if self.remove_container(observed, &id).await == Progress::None {
+                    if self.remove_container(observed, &id).await == Progress::Unchanged {
                         not_removed.extend(container.map(|container| container.name.clone()));
                     }
-                    Progress::None
+                    Progress::Unchanged
                 }
                 PodAction::RestartAll => Box::pin(self.restart_all(pod, observed)).await?,
                 PodAction::RemoveSandbox { id } => {
                     self.log_failure(self.agent.runtime.remove_sandbox(&id).await);
-                    Progress::None
+                    Progress::Unchanged
                 }
-                PodAction::StartContainer { name, .. } if not_removed.contains(&name) => Progress::None,
+                PodAction::StartContainer { name, .. } if not_removed.contains(&name) => Progress::Unchanged,
                 PodAction::KillContainer { id, message, grace_seconds } => {
                     let grace = grace_seconds.map_or_else(|| deadline::grace_period(pod), deadline::at_least_one_second);
                     self.kill(pod, observed, &id, message, grace).await?
@@ -86,21 +88,21 @@ impl Worker {
                     self.start_container(pod, observed, &name, attempt, exited_at).await?
                 }
             };
-            if made == Progress::Made {
-                progress = Progress::Made;
+            if step_progress == Progress::Changed {
+                progress = Progress::Changed;
             }
         }
         Ok(progress)
     }
 
     async fn remove_container(&self, observed: &ObservedPod, id: &str) -> Progress {
-        if self.log_failure(self.agent.runtime.remove_container(id).await) == Progress::None {
-            return Progress::None;
+        if self.log_failure(self.agent.runtime.remove_container(id).await) == Progress::Unchanged {
+            return Progress::Unchanged;
         }
         if let Some(container) = observed.containers.iter().find(|container| container.id == id) {
             self.remove_log(container);
         }
-        Progress::Made
+        Progress::Changed
     }
 
     pub fn remove_log(&self, container: &ContainerStatus) {
@@ -118,17 +120,20 @@ impl Worker {
         message: String,
         grace: Duration,
     ) -> Result<Progress, Interrupted> {
-        let Some(container) = observed.containers.iter().find(|container| container.id == id) else { return Ok(Progress::None) };
+        let Some(container) = observed.containers.iter().find(|container| container.id == id) else {
+            return Ok(Progress::Unchanged);
+        };
         self.tracked.allocation.restarting.insert(id.to_owned());
         let address = prepare::addresses(&self.agent, pod, observed).into_iter().next().unwrap_or_default();
-        self.stop_container(pod, (&container.name, id), &address, grace, message).await
+        self.stop_container(pod, &container.name, id, &address, grace, message).await
     }
 
-    /// Runs the `preStop` hook of a container (name and id), and stops it. `message` is the text of the Killing event.
+    /// Runs the `preStop` hook of a container instance, and stops it. `message` is the text of the Killing event.
     pub async fn stop_container(
         &self,
         pod: &Pod,
-        (name, id): (&str, &str),
+        name: &str,
+        id: &str,
         address: &str,
         grace: Duration,
         message: String,

@@ -15,7 +15,7 @@ use super::hooks::Hooks;
 use crate::{
     context::AgentContext,
     pod::{
-        model::{Role, all_slots},
+        model::{Role, all_containers},
         observed::ObservedPod,
     },
     probe::handler::ProbeTarget,
@@ -56,15 +56,17 @@ pub struct Stopper<'a> {
 
 /// Stops all running containers. Failures of the runtime are logged; the caller checks what still runs.
 pub async fn stop_all(agent: &AgentContext, pod: &Pod, observed: &ObservedPod, grace: Duration, attempts: &StopAttempts) {
-    let slots = all_slots(pod);
+    let all_declared = all_containers(pod);
     let address = observed.sandboxes.first().and_then(|sandbox| sandbox.addresses.first().copied());
     let address = address.unwrap_or(agent.config.node_ip).to_string();
     let stopper = &Stopper { agent, pod, address: &address, attempts };
-    let position = |container: &ContainerStatus| slots.iter().position(|slot| slot.name() == container.name);
+    let position = |container: &ContainerStatus| all_declared.iter().position(|declared| declared.name() == container.name);
     // The spec has the sidecars in the order of their start, and the regular containers after them.
     let waits_for = |own: &ContainerStatus, other: &ContainerStatus| match (position(own), position(other)) {
         (Some(own), Some(other)) => {
-            slots[own].role == Role::Sidecar && other > own && matches!(slots[other].role, Role::Sidecar | Role::Regular)
+            all_declared[own].role == Role::Sidecar
+                && other > own
+                && matches!(all_declared[other].role, Role::Sidecar | Role::Regular)
         }
         _ => false,
     };
@@ -114,8 +116,8 @@ impl Stopper<'_> {
     }
 
     async fn run_hook(&self, name: &str, id: &str, grace: Duration) {
-        let slots = all_slots(self.pod);
-        let container = slots.iter().find(|slot| slot.name() == name).map(|slot| &*slot.container);
+        let all_declared = all_containers(self.pod);
+        let container = all_declared.iter().find(|declared| declared.name() == name).map(|declared| &*declared.container);
         let hook = container.and_then(|container| Some((container, container.lifecycle.as_ref()?.pre_stop.as_ref()?)));
         let Some((container, hook)) = hook else { return };
         let target = ProbeTarget { runtime: &*self.agent.runtime, container, container_id: id, address: self.address };
@@ -124,7 +126,7 @@ impl Stopper<'_> {
         match timeout(grace, hooks.run(hook, grace + MIN_GRACE_PERIOD)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
-                tracing::warn!(container = name, error, "preStop hook failed; stopping the container");
+                tracing::warn!(container = name, error = error.to_string(), "preStop hook failed; stopping the container");
                 self.agent.recorder.container(self.pod, name, EventKind::Warning, "FailedPreStopHook", "PreStopHook failed");
             }
             Err(_) => tracing::warn!(container = name, "preStop hook exceeded the grace period; stopping the container"),

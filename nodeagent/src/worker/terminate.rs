@@ -24,7 +24,7 @@ impl Worker {
         let observed = self.stop_everything(pod).await?;
         self.tracked.termination = Some(Termination::Stopped);
         self.retry = None;
-        self.publish(pod, &observed);
+        self.queue_status(pod, &observed);
         Ok(())
     }
 
@@ -81,7 +81,7 @@ impl Worker {
     fn publish_with_probes(&mut self, pod: &Arc<Pod>, observed: &ObservedPod) {
         self.probes.update(pod, observed);
         self.tracked.probe_results = self.probes.results();
-        self.publish(pod, observed);
+        self.queue_status(pod, observed);
     }
 
     /// Returns the pod's state, or `None` after a pause if the runtime has failed.
@@ -102,9 +102,9 @@ impl Worker {
         // As with the kubelet, a pod does not wait for NodeUnstageVolume. Housekeeping repeats the call.
         let drivers = self.agent.drivers.as_ref();
         if is_removed || drivers.is_some_and(|drivers| drivers.waits_only_for_unstaging(&self.identity.uid)) {
-            self.publications.send_if_modified(|publication| {
-                let changed = publication.deletion != Deletion::Due;
-                publication.deletion = Deletion::Due;
+            self.status_updates.send_if_modified(|update| {
+                let changed = update.deletion != Deletion::Due;
+                update.deletion = Deletion::Due;
                 changed
             });
         }
@@ -119,7 +119,7 @@ impl Worker {
     async fn release_from_drivers(&mut self, pod: &Pod) -> bool {
         let Some(drivers) = &self.agent.drivers else { return true };
         let Some(released) = self.shutdown.run_until_cancelled(drivers.release(&self.identity.uid)).await else { return false };
-        self.publish_withheld_phase();
+        self.queue_withheld_phase();
         let Err(error) = released else { return true };
         self.agent.recorder.pod(pod, EventKind::Warning, error.event_reason(), error.to_string());
         self.retry_soon();

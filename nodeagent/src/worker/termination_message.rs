@@ -19,7 +19,7 @@ pub fn from_file(path: &Path) -> String {
     String::from_utf8_lossy(&last_bytes(path, MAX_BYTES).unwrap_or_default()).into_owned()
 }
 
-/// The message in the status: that of the runtime, then the container's own. `containers` share the pod's limit.
+/// The message in the status: the runtime's message, then the container's own. `containers` share the pod's limit.
 pub fn combine(of_runtime: &str, of_container: &str, containers: usize) -> String {
     let separator = if of_runtime.is_empty() || of_container.is_empty() { "" } else { ": " };
     let mut message = format!("{of_runtime}{separator}{of_container}");

@@ -12,7 +12,7 @@ use crate::{
     pod::{
         model,
         observed::ObservedPod,
-        tracked::{PodFailure, WaitReason, Waiting},
+        tracked::{PodFailure, Waiting},
     },
     references::objects,
     setup::prepare,
@@ -33,10 +33,13 @@ impl Worker {
         if let Some(drivers) = &self.agent.drivers {
             drivers.volumes.refresh(pod);
         }
-        if let Err(StartError::Waiting(waiting)) = self.make_volumes(pod, observed, BTreeMap::new()).await {
-            let pod = model::display(&self.identity);
-            tracing::debug!(pod, waiting.message, "failed to update the pod's volumes; retrying later");
-        }
+        let message = match self.make_volumes(pod, observed, BTreeMap::new()).await {
+            Ok(()) | Err(StartError::Interrupted(_)) => return,
+            Err(StartError::VolumesNotReady) => String::new(),
+            Err(StartError::Waiting(waiting)) => waiting.message,
+        };
+        let pod = model::display(&self.identity);
+        tracing::debug!(pod, waiting.message = message, "failed to update the pod's volumes; retrying later");
     }
 
     /// Fetches the ConfigMaps, Secrets and tokens of the pod, then makes or updates its volumes.
@@ -68,7 +71,7 @@ impl Worker {
             self.agent.recorder.pod(pod, EventKind::Warning, "FailedMount", text);
         }
         if !report.containers_can_start() {
-            return Err(Waiting { reason: WaitReason::ContainerCreating, message: String::new() }.into());
+            return Err(StartError::VolumesNotReady);
         }
         if let Some(drivers) = &self.agent.drivers {
             for record in report.ready.values() {

@@ -223,16 +223,16 @@ pub struct AgentOnDisk {
     pub cluster: Cluster,
     dir: tempfile::TempDir,
     port: u16,
-    authority: Authority,
+    ca: TestCa,
 }
 
-/// A certificate authority for the agent and its clients.
-struct Authority {
+/// A CA for the agent and its clients.
+struct TestCa {
     issuer: rcgen::Issuer<'static, rcgen::KeyPair>,
     certificate: rustls_pki_types::CertificateDer<'static>,
 }
 
-impl Authority {
+impl TestCa {
     fn new() -> Self {
         let mut parameters = rcgen::CertificateParams::default();
         parameters.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
@@ -262,10 +262,10 @@ impl AgentOnDisk {
     pub fn start_with(api: FakeApi) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let authority = Authority::new();
-        let (chain, private) = authority.certify("system:nodes");
+        let ca = TestCa::new();
+        let (chain, private) = ca.certify("system:nodes");
         let mut roots = rustls::RootCertStore::empty();
-        roots.add(authority.certificate.clone()).unwrap();
+        roots.add(ca.certificate.clone()).unwrap();
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let clients = rustls::server::WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
         let tls = rustls::ServerConfig::builder_with_provider(provider)
@@ -286,7 +286,7 @@ impl AgentOnDisk {
         let run =
             trireme_nodeagent::run(api.client(), config, Arc::new(runtime.clone()), Arc::new(SystemClock), shutdown.clone());
         let agent = tokio::spawn(async move { run.await.unwrap() });
-        Self { cluster: Cluster { api, runtime, shutdown, agent }, dir, port, authority }
+        Self { cluster: Cluster { api, runtime, shutdown, agent }, dir, port, ca }
     }
 
     /// Sends a request to the agent's API as an API server.
@@ -299,7 +299,7 @@ impl AgentOnDisk {
         self.request(organization, path, "connection: close\r\n").await
     }
 
-    /// Sends a request with these headers, and returns everything that the agent answers.
+    /// Sends a request with these headers, and returns everything that the agent sends back.
     pub async fn request(&self, organization: &str, path: &str, headers: &str) -> String {
         let mut response = Vec::new();
         // The server may close the connection without a TLS close message.
@@ -309,7 +309,7 @@ impl AgentOnDisk {
 
     /// Sends a request with these headers, and returns the connection.
     pub async fn open(&self, organization: &str, path: &str, headers: &str) -> TlsStream<TcpStream> {
-        let (chain, private) = self.authority.certify(organization);
+        let (chain, private) = self.ca.certify(organization);
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let tls = rustls::ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
@@ -433,7 +433,7 @@ async fn pods_that_were_deleted_without_the_agent_are_cleaned_up() {
     std::fs::create_dir_all(dir.path().join("pods/uid-of-web/volumes")).unwrap();
     std::fs::create_dir_all(dir.path().join("logs/pods/default_web_uid-of-web")).unwrap();
     let shutdown = CancellationToken::new();
-    // Nothing is removed as long as the API server does not answer.
+    // Nothing is removed as long as the API server does not respond.
     api.set_down(true);
     let run = trireme_nodeagent::run(api.client(), config, Arc::new(runtime.clone()), Arc::new(SystemClock), shutdown.clone());
     let agent = tokio::spawn(async move { run.await.unwrap() });

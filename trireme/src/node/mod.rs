@@ -205,7 +205,7 @@ fn credential_providers(settings: &NodeSettings) -> Result<Vec<CredentialProvide
     let Some(configuration) = &settings.image_credential_provider_config else { return Ok(Vec::new()) };
     let programs = settings.image_credential_provider_bin_dir.as_ref();
     let programs = programs.context("--image-credential-provider-config needs --image-credential-provider-bin-dir")?;
-    CredentialProvider::load_all(configuration, programs).map_err(anyhow::Error::msg).context("invalid credential providers")
+    CredentialProvider::load_all(configuration, programs).context("invalid credential providers")
 }
 
 /// Renews the node's certificate if the CA's key is on this machine, or the machine has joined with a token.

@@ -13,8 +13,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use self::file::Spec;
 pub use self::names::requested;
+use self::{
+    file::{Spec, SpecError},
+    translate::EditError,
+};
 use super::edits::DeviceEdits;
 
 /// The file of a machine with eight partitioned GPUs has about a fortieth of this.
@@ -22,30 +25,46 @@ const MAX_FILE_BYTES: u64 = 4 << 20;
 /// How many conflicts and broken files an error names.
 const MAX_CAUSES: usize = 3;
 
+/// Why a container cannot get its CDI devices. The messages start like containerd's.
+#[derive(Debug, thiserror::Error)]
+pub enum CdiError {
+    #[error("failed to parse CDI device annotations: invalid CDI device name {name:?}")]
+    InvalidAnnotation { name: String },
+    /// No valid spec defines these devices, or two specs do. `hints` describes conflicts and broken files that may be the cause.
+    #[error(
+        "CDI device injection failed: unresolvable CDI devices {}{}",
+        .devices.join(", "),
+        .hints.iter().flat_map(|hint| ["; ", hint]).collect::<String>()
+    )]
+    Unresolvable { devices: Vec<String>, hints: Vec<String> },
+    #[error("CDI device injection failed: failed to inject devices: {cause} (device {device} in {})", .spec.display())]
+    Edit { device: String, spec: PathBuf, cause: EditError },
+}
+
 /// The directories of specs. A later one overrides an earlier one. The last is the node's own, for nodes that share a machine.
 pub fn dirs(data_dir: &Path) -> [PathBuf; 3] {
     ["/etc/cdi".into(), "/var/run/cdi".into(), data_dir.join("cdi")]
 }
 
-/// Adds the edits of the named devices. The errors start as those of containerd do.
-pub fn add_devices(edits: &mut DeviceEdits, dirs: &[PathBuf], names: &[String]) -> Result<(), String> {
+/// Adds the edits of the named devices.
+pub fn add_devices(edits: &mut DeviceEdits, dirs: &[PathBuf], names: &[String]) -> Result<(), CdiError> {
     if names.is_empty() {
         return Ok(());
     }
-    Catalog::read(dirs, names).add_to(edits, names).map_err(|cause| format!("CDI device injection failed: {cause}"))
+    Catalog::read(dirs, names).add_to(edits, names)
 }
 
 /// The specs that may have the wanted devices.
 #[derive(Default)]
 struct Catalog {
     specs: Vec<(PathBuf, Spec)>,
-    devices: HashMap<String, Definition>,
-    /// Why files were left out.
-    broken: Vec<String>,
+    devices: HashMap<String, DeviceLocation>,
+    /// The files that were left out, and why.
+    broken: Vec<(PathBuf, SpecError)>,
 }
 
 #[derive(Clone, Copy)]
-struct Definition {
+struct DeviceLocation {
     /// The position of the spec's directory.
     priority: usize,
     /// The position in [`Catalog::specs`].
@@ -65,7 +84,7 @@ impl Catalog {
                 match read_spec(&path, &vendors) {
                     Ok(Some(spec)) => catalog.insert(priority, path, spec),
                     Ok(None) => {}
-                    Err(cause) => catalog.broken.push(format!("{} is ignored: {cause}", path.display())),
+                    Err(cause) => catalog.broken.push((path, cause)),
                 }
             }
         }
@@ -76,64 +95,71 @@ impl Catalog {
         for (position, device) in spec.devices.iter().enumerate() {
             let name = format!("{}={}", spec.kind, device.name);
             let rival = self.devices.get(&name).filter(|known| known.priority == priority).map(|known| known.spec);
-            self.devices.insert(name, Definition { priority, spec: self.specs.len(), device: position, rival });
+            self.devices.insert(name, DeviceLocation { priority, spec: self.specs.len(), device: position, rival });
         }
         self.specs.push((path, spec));
     }
 
-    fn add_to(&self, edits: &mut DeviceEdits, names: &[String]) -> Result<(), String> {
+    fn add_to(&self, edits: &mut DeviceEdits, names: &[String]) -> Result<(), CdiError> {
         let mut found = Vec::new();
         let mut unresolved = Vec::new();
         for name in names {
             match self.devices.get(name) {
-                Some(definition) if definition.rival.is_none() => found.push((name, definition)),
+                Some(location) if location.rival.is_none() => found.push((name, location)),
                 _ => unresolved.push(name.as_str()),
             }
         }
         if !unresolved.is_empty() {
-            return Err(self.explain(&unresolved));
+            return Err(self.unresolvable(&unresolved));
         }
         let mut applied_specs = HashSet::new();
-        for (name, definition) in found {
-            let (path, spec) = &self.specs[definition.spec];
-            let with_source = |cause: String| format!("failed to inject devices: {cause} (device {name} in {})", path.display());
-            if applied_specs.insert(definition.spec) {
+        for (name, location) in found {
+            let (path, spec) = &self.specs[location.spec];
+            let with_source = |cause| CdiError::Edit { device: name.clone(), spec: path.clone(), cause };
+            if applied_specs.insert(location.spec) {
                 translate::add(edits, &spec.container_edits).map_err(with_source)?;
             }
-            translate::add(edits, &spec.devices[definition.device].container_edits).map_err(with_source)?;
+            translate::add(edits, &spec.devices[location.device].container_edits).map_err(with_source)?;
         }
         Ok(())
     }
 
-    fn explain(&self, unresolved: &[&str]) -> String {
+    fn unresolvable(&self, unresolved: &[&str]) -> CdiError {
         let conflicts = unresolved.iter().filter_map(|name| {
-            let definition = self.devices.get(*name)?;
-            let [first, second] = [definition.rival?, definition.spec].map(|spec| &self.specs[spec].0);
+            let location = self.devices.get(*name)?;
+            let [first, second] = [location.rival?, location.spec].map(|spec| &self.specs[spec].0);
             Some(format!("conflicting device {name:?} (specs {first:?}, {second:?})"))
         });
-        let mut parts = vec![format!("unresolvable CDI devices {}", unresolved.join(", "))];
-        parts.extend(conflicts.chain(self.broken.iter().cloned()).take(MAX_CAUSES));
-        parts.join("; ")
+        let broken = self.broken.iter().map(|(path, cause)| format!("{} is ignored: {cause}", path.display()));
+        CdiError::Unresolvable {
+            devices: unresolved.iter().map(|name| (*name).to_owned()).collect(),
+            hints: conflicts.chain(broken).take(MAX_CAUSES).collect(),
+        }
     }
 }
 
 /// In the order of their names. A missing directory has none.
 fn spec_files(dir: &Path) -> BTreeSet<PathBuf> {
     let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
-    paths.filter(|path| path.extension().is_some_and(|ending| ending == "json" || ending == "yaml") && path.is_file()).collect()
+    paths
+        .filter(|path| path.extension().is_some_and(|extension| extension == "json" || extension == "yaml") && path.is_file())
+        .collect()
 }
 
 /// `None` if the file mentions none of the vendors, or if its driver has just removed it.
-fn read_spec(path: &Path, vendors: &BTreeSet<&str>) -> Result<Option<Spec>, String> {
+fn read_spec(path: &Path, vendors: &BTreeSet<&str>) -> Result<Option<Spec>, SpecError> {
     let mut bytes = Vec::new();
     match File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error.to_string()),
-        Ok(length) if length as u64 > MAX_FILE_BYTES => return Err(format!("it is larger than {} MiB", MAX_FILE_BYTES >> 20)),
+        Err(error) => return Err(SpecError::Read(error)),
+        Ok(length) if length as u64 > MAX_FILE_BYTES => return Err(SpecError::TooLarge),
         Ok(_) => {}
     }
     let text = String::from_utf8_lossy(&bytes);
-    vendors.iter().any(|vendor| text.contains(vendor)).then(|| Spec::parse(&text)).transpose()
+    if !vendors.iter().any(|vendor| text.contains(vendor)) {
+        return Ok(None);
+    }
+    Spec::parse(&text).map(Some)
 }
 
 #[cfg(test)]

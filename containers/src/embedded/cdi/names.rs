@@ -2,18 +2,19 @@
 
 use std::collections::HashSet;
 
+use super::CdiError;
 use crate::runtime::ContainerConfig;
 
 /// Device plug-ins named their devices in annotations before the CRI had a field for them.
 const ANNOTATION_PREFIX: &str = "cdi.k8s.io/";
 
 /// The devices of a container, each once.
-pub fn requested(container: &ContainerConfig) -> Result<Vec<String>, String> {
+pub fn requested(container: &ContainerConfig) -> Result<Vec<String>, CdiError> {
     let mut names: Vec<&str> = container.cdi_devices.iter().map(String::as_str).collect();
     let lists = container.annotations.iter().filter(|(key, _)| key.starts_with(ANNOTATION_PREFIX));
     for name in lists.flat_map(|(_, list)| list.split(',')) {
         if !name.split_once('=').is_some_and(|(kind, device)| is_kind(kind) && is_device(device)) {
-            return Err(format!("failed to parse CDI device annotations: invalid CDI device name {name:?}"));
+            return Err(CdiError::InvalidAnnotation { name: name.to_owned() });
         }
         names.push(name);
     }
@@ -23,8 +24,11 @@ pub fn requested(container: &ContainerConfig) -> Result<Vec<String>, String> {
 
 /// `vendor/class`.
 pub fn is_kind(text: &str) -> bool {
-    let is_part = |part: &str| part.starts_with(|first: char| first.is_ascii_alphabetic()) && is_word(part, "_-.");
-    text.split_once('/').is_some_and(|(vendor, class)| is_part(vendor) && is_part(class))
+    text.split_once('/').is_some_and(|(vendor, class)| is_vendor_or_class(vendor) && is_vendor_or_class(class))
+}
+
+fn is_vendor_or_class(text: &str) -> bool {
+    text.starts_with(|first: char| first.is_ascii_alphabetic()) && is_word(text, "_-.")
 }
 
 pub fn is_device(text: &str) -> bool {

@@ -11,7 +11,7 @@ fn with_variable(device: &str, variable: &str) -> String {
     spec(json!([{ "name": device, "containerEdits": { "env": [variable] } }]))
 }
 
-/// The files are in the directories `low` and `high`.
+/// The files are in the directories `low` and `high`. The error is the message, without the path of the temporary directory.
 fn resolve(files: &[(&str, String)], devices: &[&str]) -> Result<DeviceEdits, String> {
     let root = tempfile::tempdir().unwrap();
     let dirs = ["missing", "low", "high"].map(|name| root.path().join(name));
@@ -22,7 +22,8 @@ fn resolve(files: &[(&str, String)], devices: &[&str]) -> Result<DeviceEdits, St
     }
     let names: Vec<String> = devices.iter().map(|device| format!("vendor.com/gpu={device}")).collect();
     let mut edits = DeviceEdits::default();
-    add_devices(&mut edits, &dirs, &names).map_err(|error| error.replace(&format!("{}/", root.path().display()), ""))?;
+    add_devices(&mut edits, &dirs, &names)
+        .map_err(|error| error.to_string().replace(&format!("{}/", root.path().display()), ""))?;
     Ok(edits)
 }
 
@@ -128,5 +129,8 @@ fn annotations_name_devices_too() {
     wanted.annotations.insert("other".to_owned(), "a.com/gpu=2".to_owned());
     assert_eq!(requested(&wanted).unwrap(), ["a.com/gpu=0", "a.com/gpu=1:0"]);
     wanted.annotations.insert("cdi.k8s.io/bad".to_owned(), "gpu=0".to_owned());
-    assert_eq!(requested(&wanted).unwrap_err(), "failed to parse CDI device annotations: invalid CDI device name \"gpu=0\"");
+    assert_eq!(
+        requested(&wanted).unwrap_err().to_string(),
+        "failed to parse CDI device annotations: invalid CDI device name \"gpu=0\""
+    );
 }

@@ -40,7 +40,10 @@ pub fn restrict_devices(path: &Path, rules: &[DeviceRule]) -> io::Result<()> {
     if let Some(hierarchy) = v1_hierarchy() {
         let dir = hierarchy.dir(path);
         fs::write(dir.join("devices.deny"), "a")?;
-        return allowed.iter().try_for_each(|permission| fs::write(dir.join("devices.allow"), permission.to_string()));
+        for permission in &allowed {
+            fs::write(dir.join("devices.allow"), permission.to_string())?;
+        }
+        return Ok(());
     }
     let program = load(&allowed)?;
     for hierarchy in hierarchies()? {

@@ -68,7 +68,7 @@ fn enable_controllers(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// A new cpuset of v1 has no processors and no memory, and takes no process.
+/// A new cpuset of v1 has no CPUs and no memory, and takes no process.
 fn inherit_processors(parent: &Path, child: &Path) -> io::Result<()> {
     for file in ["cpuset.cpus", "cpuset.mems"] {
         if fs::read_to_string(child.join(file))?.trim().is_empty() {

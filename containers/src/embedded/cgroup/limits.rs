@@ -8,7 +8,7 @@ use crate::{machine::huge_page_name, runtime::ContainerResources};
 /// A limit of a cgroup, in the unit of cgroup v1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Limit {
-    /// 1024 is the weight of one processor.
+    /// 1024 is the weight of one CPU.
     CpuShares(u64),
     /// CPU time in each 100 ms.
     CpuQuotaUs(i64),
@@ -89,7 +89,7 @@ fn change_in(hierarchy: &Hierarchy, path: &Path, limit: Limit) -> io::Result<boo
     if !matches!(limit, Limit::MemoryBytes(_)) {
         return write(&file);
     }
-    // On v1, the limit of memory and swap together is never below that of memory. So it rises first and falls last.
+    // On v1, the limit of memory and swap together is never below the memory limit. So it rises first and falls last.
     let with_swap = || write("memory.memsw.limit_in_bytes");
     let raised = with_swap();
     let is_set = write(&file)?;
@@ -126,7 +126,7 @@ fn limit_file(version: &Version, limit: Limit) -> Option<(String, String)> {
         (Version::V2, Limit::NoSwap) => ("memory.swap.max".to_owned(), "0".to_owned()),
         (Version::V2, Limit::KillTogether) => ("memory.oom.group".to_owned(), "1".to_owned()),
     };
-    // A file's name starts with that of its controller.
+    // A file's name starts with the name of its controller.
     match version {
         Version::V1(controllers) if !controllers.iter().any(|name| file.starts_with(&format!("{name}."))) => None,
         _ => Some((file, text)),

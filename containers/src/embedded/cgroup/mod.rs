@@ -31,7 +31,10 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Creates a container's cgroup in every hierarchy, with all controllers.
 pub fn create(path: &Path) -> io::Result<()> {
-    hierarchies()?.iter().try_for_each(|hierarchy| hierarchy.create(path))
+    for hierarchy in hierarchies()? {
+        hierarchy.create(path)?;
+    }
+    Ok(())
 }
 
 /// The name of each v1 hierarchy's mount point, with the cgroup's directory in it.
@@ -42,7 +45,10 @@ pub fn v1_dirs(path: &Path) -> io::Result<Vec<(String, PathBuf)>> {
 
 /// Moves this process, which must have one thread, into a cgroup that exists.
 pub fn enter(path: &Path) -> io::Result<()> {
-    hierarchies()?.iter().try_for_each(|hierarchy| hierarchy.enter(path))
+    for hierarchy in hierarchies()? {
+        hierarchy.enter(path)?;
+    }
+    Ok(())
 }
 
 /// Like [`enter`]. On v2, a container that has made cgroups of its own, as systemd does, can have no process in its topmost one.

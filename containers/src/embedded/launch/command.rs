@@ -19,9 +19,27 @@ use super::{
 };
 use crate::embedded::{
     child::Report,
-    failure::{Failure, FailureContext, describe},
+    failure::{LaunchContext, LaunchError, describe},
     seccomp, signals,
 };
+
+/// Why a container's command cannot be executed. The messages are runc's.
+#[derive(Debug, thiserror::Error)]
+pub enum CommandError {
+    #[error("no command specified")]
+    Empty,
+    #[error("argument {argument:?} contains a nul byte")]
+    NulInArgument { argument: String },
+    /// The value may be a secret, so the error has only the name.
+    #[error("invalid environment variable {name:?}: contains nul byte (\\x00)")]
+    NulInVariable { name: String },
+    #[error("exec: {program:?}: stat {program}: no such file or directory")]
+    NoSuchFile { program: String },
+    #[error("exec: {program:?}: executable file not found in $PATH")]
+    NotInPath { program: String },
+    #[error("exec: {program:?}: {}", describe(&(*.errno).into()))]
+    NotExecutable { program: String, errno: Errno },
+}
 
 pub struct Command<'a> {
     process: &'a Process,
@@ -32,25 +50,20 @@ pub struct Command<'a> {
 }
 
 impl<'a> Command<'a> {
-    pub fn new(configuration: &'a Configuration) -> Result<Command<'a>, Failure> {
+    pub fn new(configuration: &'a Configuration) -> Result<Command<'a>, LaunchError> {
         let process = &configuration.process;
-        let argument = |text: &String| CString::new(text.as_str()).map_err(|_| format!("argument {text:?} contains a nul byte"));
-        // The value may be a secret, so the message has only the name.
-        let variable = |text: &String| {
-            let name = text.split('=').next().unwrap_or_default();
-            CString::new(text.as_str()).map_err(|_| format!("invalid environment variable {name:?}: contains nul byte (\\x00)"))
-        };
+
         Ok(Command {
             process,
-            arguments: process.args.iter().map(argument).collect::<Result<_, _>>()?,
-            environment: process.env.iter().map(variable).collect::<Result<_, _>>()?,
+            arguments: process.args.iter().map(|text| argument(text)).collect::<Result<_, _>>()?,
+            environment: process.env.iter().map(|text| variable(text)).collect::<Result<_, _>>()?,
             filters: configuration.linux.seccomp.as_ref().map(seccomp::compile).transpose()?.unwrap_or_default(),
         })
     }
 
     /// Gives up the process's privileges and executes the command. If the kernel refuses the program, the reason goes to the
     /// container's log, as in runc.
-    pub fn execute(&self, report: &mut Report) -> Result<(), Failure> {
+    pub fn execute(&self, report: &mut Report) -> Result<(), LaunchError> {
         privileges::reduce(self.process, !self.filters.is_empty())?;
         let program = find_program(self.process)?;
         let path = CString::new(program.as_os_str().as_bytes()).step("name the program")?;
@@ -67,32 +80,42 @@ impl<'a> Command<'a> {
     }
 }
 
-/// A name without a slash is looked up in the container's `PATH`. The errors have the wording of runc.
-fn find_program(process: &Process) -> Result<PathBuf, String> {
-    let name = process.args.first().ok_or("no command specified")?;
-    let check = |path: &Path| -> Result<(), Errno> {
-        eaccess(path, AccessFlags::X_OK)?;
-        if path.is_dir() { Err(Errno::EISDIR) } else { Ok(()) }
-    };
+fn argument(text: &str) -> Result<CString, CommandError> {
+    CString::new(text).map_err(|_| CommandError::NulInArgument { argument: text.to_owned() })
+}
+
+fn variable(assignment: &str) -> Result<CString, CommandError> {
+    let name = assignment.split('=').next().unwrap_or_default();
+    CString::new(assignment).map_err(|_| CommandError::NulInVariable { name: name.to_owned() })
+}
+
+fn check_executable(path: &Path) -> Result<(), Errno> {
+    eaccess(path, AccessFlags::X_OK)?;
+    if path.is_dir() { Err(Errno::EISDIR) } else { Ok(()) }
+}
+
+/// A name without a slash is looked up in the container's `PATH`.
+fn find_program(process: &Process) -> Result<PathBuf, CommandError> {
+    let name = process.args.first().ok_or(CommandError::Empty)?;
     if name.contains('/') {
-        return match check(Path::new(name)) {
+        return match check_executable(Path::new(name)) {
             Ok(()) => Ok(PathBuf::from(name)),
-            Err(Errno::ENOENT) => Err(format!("exec: {name:?}: stat {name}: no such file or directory")),
-            Err(errno) => Err(format!("exec: {name:?}: {}", describe(&errno.into()))),
+            Err(Errno::ENOENT) => Err(CommandError::NoSuchFile { program: name.clone() }),
+            Err(errno) => Err(CommandError::NotExecutable { program: name.clone(), errno }),
         };
     }
     let search = process.env.iter().find_map(|variable| variable.strip_prefix("PATH=")).unwrap_or_default();
     let mut refused = None;
     for dir in search.split(':').filter(|dir| !dir.is_empty()) {
         let path = Path::new(dir).join(name);
-        match check(&path) {
+        match check_executable(&path) {
             Ok(()) => return Ok(path),
             Err(Errno::ENOENT | Errno::ENOTDIR | Errno::EISDIR) => {}
             Err(errno) => refused = Some(errno),
         }
     }
     Err(match refused {
-        Some(errno) => format!("exec: {name:?}: {}", describe(&errno.into())),
-        None => format!("exec: {name:?}: executable file not found in $PATH"),
+        Some(errno) => CommandError::NotExecutable { program: name.clone(), errno },
+        None => CommandError::NotInPath { program: name.clone() },
     })
 }

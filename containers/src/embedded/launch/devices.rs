@@ -11,7 +11,7 @@ use nix::{
 
 use super::config::{Configuration, Device};
 use crate::embedded::{
-    failure::{Failure, FailureContext},
+    failure::{LaunchContext, LaunchError},
     in_root::{Kind, Root},
 };
 
@@ -32,7 +32,7 @@ pub fn is_a_volume(configuration: &Configuration) -> bool {
     configuration.mounts.iter().any(|mount| mount.kind == "bind" && mount.destination == Path::new("/dev"))
 }
 
-pub fn create(configuration: &Configuration, root: &Root) -> Result<(), Failure> {
+pub fn create(configuration: &Configuration, root: &Root) -> Result<(), LaunchError> {
     let has_own_dir = !is_a_volume(configuration);
     let usual = USUAL.map(|(name, major, minor)| Device {
         path: Path::new("/dev").join(name),

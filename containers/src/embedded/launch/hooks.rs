@@ -15,7 +15,7 @@ use trireme_primitives::clock::{Clock, SystemClock};
 
 use crate::embedded::{
     edits::Hook,
-    failure::{Failure, FailureContext},
+    failure::{LaunchContext, LaunchError},
     handlers::PROGRAM_DIRS,
     signals,
     state::ContainerDir,
@@ -27,7 +27,7 @@ const DEFAULT_TIMEOUT_SECONDS: u32 = 60;
 const OUTPUT_BYTES: usize = 1024;
 const EXIT_CHECK_MS: u8 = 2;
 
-pub fn run_all(hooks: &[Hook], bundle: &ContainerDir) -> Result<(), Failure> {
+pub fn run_all(hooks: &[Hook], bundle: &ContainerDir) -> Result<(), LaunchError> {
     // Hooks find the container's root through `config.json` in the bundle.
     let id = bundle.0.file_name().unwrap_or_default().to_string_lossy();
     let state = json!({ "ociVersion": "1.0.2", "id": id, "status": "creating", "pid": std::process::id(), "bundle": bundle.0 });
@@ -42,7 +42,7 @@ fn run(hook: &Hook, state: &str, root: &Path) -> io::Result<()> {
     let (input, mut input_writer) = io::pipe()?;
     input_writer.write_all(state.as_bytes())?;
     drop(input_writer);
-    // The writer stays open here, so the output never ends: the hook's exit counts, not that of what it has started.
+    // The writer stays open here, so the output never ends: the hook's exit counts, not the exit of its children.
     let (mut output, output_writer) = io::pipe()?;
     let mut command = Command::new(&hook.path);
     if let Some((name, arguments)) = hook.args.split_first() {

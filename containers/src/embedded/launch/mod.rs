@@ -23,6 +23,7 @@ use nix::{
     unistd::{Pid, fchdir, setsid},
 };
 
+pub use self::command::CommandError;
 pub use self::streams::InnerStreams;
 use self::{
     command::Command,
@@ -31,7 +32,7 @@ use self::{
 use super::{
     cgroup,
     child::{self, Report},
-    failure::{Failure, FailureContext},
+    failure::{LaunchContext, LaunchError},
     file_owner::creating_files_as,
     in_root::{Kind, Root},
     kernel,
@@ -39,7 +40,7 @@ use super::{
 };
 
 /// Starts the first process of a container. Its root is mounted in the bundle, and its cgroup exists.
-pub fn start(configuration: &Configuration, bundle: &ContainerDir, streams: InnerStreams) -> Result<Pid, Failure> {
+pub fn start(configuration: &Configuration, bundle: &ContainerDir, streams: InnerStreams) -> Result<Pid, LaunchError> {
     let command = Command::new(configuration)?;
     let namespaces = &configuration.linux.namespaces;
     let existing = |kind: NamespaceKind| {
@@ -82,7 +83,7 @@ pub fn start(configuration: &Configuration, bundle: &ContainerDir, streams: Inne
 }
 
 /// Starts another process in the container whose first process is `first`.
-pub fn exec(configuration: &Configuration, first: i32, streams: InnerStreams) -> Result<Pid, Failure> {
+pub fn exec(configuration: &Configuration, first: i32, streams: InnerStreams) -> Result<Pid, LaunchError> {
     let command = Command::new(configuration)?;
     let of_container = |name: &str| open_namespace(Path::new(&format!("/proc/{first}/ns/{name}")));
     let if_own = |kind, name| configuration.has_namespace(kind).then(|| of_container(name)).transpose();
@@ -113,7 +114,7 @@ enum Processes {
     OfMachine,
 }
 
-fn fork_among(processes: &Processes, work: impl FnOnce(&mut Report) -> Result<(), Failure>) -> Result<Pid, Failure> {
+fn fork_among(processes: &Processes, work: impl FnOnce(&mut Report) -> Result<(), LaunchError>) -> Result<Pid, LaunchError> {
     let own = open_namespace(Path::new("/proc/self/ns/pid"))?;
     // The container's processes see the child from its first moment. They must not reach its files through `/proc`.
     prctl::set_dumpable(false).step("make the process non-dumpable")?;
@@ -128,13 +129,13 @@ fn fork_among(processes: &Processes, work: impl FnOnce(&mut Report) -> Result<()
     child?.succeeded()
 }
 
-fn open_namespace(path: &Path) -> Result<File, Failure> {
+fn open_namespace(path: &Path) -> Result<File, LaunchError> {
     File::open(path).step(format_args!("open the namespace {}", path.display()))
 }
 
 /// Writes to `/proc`, so it must come before the container's root is entered: a container can mount anything over its own
 /// `/proc`.
-fn prepare_process(configuration: &Configuration) -> Result<(), Failure> {
+fn prepare_process(configuration: &Configuration) -> Result<(), LaunchError> {
     fs::write("/proc/self/oom_score_adj", configuration.process.oom_score_adj.to_string()).step("set the out-of-memory score")?;
     setsid().step("start a session")?;
     // A kernel may have no keyrings.
@@ -143,19 +144,19 @@ fn prepare_process(configuration: &Configuration) -> Result<(), Failure> {
 }
 
 /// Takes effect with the next program. Writes to `/proc`, like [`prepare_process`].
-fn apply_app_armor(configuration: &Configuration) -> Result<(), Failure> {
+fn apply_app_armor(configuration: &Configuration) -> Result<(), LaunchError> {
     let Some(profile) = &configuration.process.apparmor_profile else { return Ok(()) };
     // Linux has the first file since 5.8.
     let file = ["/proc/self/attr/apparmor/exec", "/proc/self/attr/exec"].into_iter().find(|file| Path::new(file).exists());
     fs::write(file.unwrap_or_default(), format!("exec {profile}")).step(format_args!("apply the AppArmor profile {profile}"))
 }
 
-fn own_root() -> Result<Root, Failure> {
+fn own_root() -> Result<Root, LaunchError> {
     Root::new(Path::new("/")).step("open the container's root")
 }
 
 /// Does not follow the links of `/proc`, which may lead out of the container (CVE-2024-21626).
-fn enter_working_directory(configuration: &Configuration) -> Result<(), Failure> {
+fn enter_working_directory(configuration: &Configuration) -> Result<(), LaunchError> {
     let directory = &configuration.process.cwd;
     own_root()?.find(directory).and_then(fchdir).step(format_args!("enter the working directory {directory:?}"))
 }

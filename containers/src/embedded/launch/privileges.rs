@@ -11,11 +11,11 @@ use rustix::{
 
 use super::config::Process;
 use crate::embedded::{
-    failure::{Failure, FailureContext},
+    failure::{LaunchContext, LaunchError},
     spec::capability_number,
 };
 
-pub fn reduce(process: &Process, installs_filters: bool) -> Result<(), Failure> {
+pub fn reduce(process: &Process, installs_filters: bool) -> Result<(), LaunchError> {
     let numbers = process.capabilities.bounding.iter().filter_map(|name| capability_number(name));
     let mut kept = CapabilitySet::from_bits_retain(numbers.fold(0, |bits, number| bits | 1 << number));
     for number in 0..u64::BITS {

@@ -17,7 +17,7 @@ use super::{
 use crate::{
     embedded::{
         cgroup,
-        failure::{Failure, FailureContext},
+        failure::{LaunchContext, LaunchError},
         in_root::{Kind, Root},
         mount::{self, Options},
     },
@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// Makes all mounts and devices of the configuration.
-pub fn build(configuration: &Configuration, dir: &Path) -> Result<Root, Failure> {
+pub fn build(configuration: &Configuration, dir: &Path) -> Result<Root, LaunchError> {
     // The sources are copied first: a copy shares its later mounts with the node only as long as its source does.
     let mut trees = Vec::new();
     for wanted in &configuration.mounts {
@@ -49,7 +49,7 @@ pub fn build(configuration: &Configuration, dir: &Path) -> Result<Root, Failure>
 }
 
 /// Hides and write-protects what the configuration says, and leaves the machine's files behind.
-pub fn seal_and_enter(configuration: &Configuration, root: Root) -> Result<(), Failure> {
+pub fn seal_and_enter(configuration: &Configuration, root: Root) -> Result<(), LaunchError> {
     for path in &configuration.linux.readonly_paths {
         if_exists(&root, path, |target| mount::bind(target, target, MsFlags::MS_RDONLY))
             .step(format_args!("make {path:?} read-only"))?;

@@ -24,7 +24,7 @@ use rustix::{
 
 use super::{config::Configuration, devices};
 use crate::embedded::{
-    failure::{Failure, FailureContext},
+    failure::{LaunchContext, LaunchError},
     in_root::{Kind, Root},
     mount,
 };
@@ -44,7 +44,7 @@ pub enum Console {
 }
 
 impl InnerStreams {
-    pub(super) fn connect(&self, configuration: &Configuration, root: &Root, console: Console) -> Result<(), Failure> {
+    pub(super) fn connect(&self, configuration: &Configuration, root: &Root, console: Console) -> Result<(), LaunchError> {
         let socket = match self {
             InnerStreams::Pipes([stdin, stdout, stderr]) => return use_as_streams(stdin, stdout, stderr),
             InnerStreams::Terminal(socket) => socket,
@@ -62,7 +62,7 @@ impl InnerStreams {
     }
 }
 
-fn use_as_streams(stdin: &OwnedFd, stdout: &OwnedFd, stderr: &OwnedFd) -> Result<(), Failure> {
+fn use_as_streams(stdin: &OwnedFd, stdout: &OwnedFd, stderr: &OwnedFd) -> Result<(), LaunchError> {
     dup2_stdin(stdin).and_then(|()| dup2_stdout(stdout)).and_then(|()| dup2_stderr(stderr)).step("connect the standard streams")
 }
 

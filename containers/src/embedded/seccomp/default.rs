@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 use oci_spec::runtime::LinuxSeccomp;
 use serde_json::{Value, json};
 
+use super::SeccompError;
+
 /// The calls that every container may make, by subject. Names that the architecture does not have are ignored.
 const ALLOWED: [&str; 12] = [
     // Opening, reading and writing.
@@ -100,9 +102,7 @@ const PERSONALITIES: [u64; 5] = [0, 0x8, 0x2_0000, 0x2_0008, 0xffff_ffff];
 ///
 /// # Errors
 /// Never, unless a constant here is wrong.
-pub fn profile(capabilities: &BTreeSet<&str>) -> Result<LinuxSeccomp, String> {
-    let names = |names: &str| names.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
-    let allow = |allowed: &str| json!({ "names": names(allowed), "action": "SCMP_ACT_ALLOW" });
+pub fn profile(capabilities: &BTreeSet<&str>) -> Result<LinuxSeccomp, SeccompError> {
     let mut calls: Vec<Value> = ALLOWED.into_iter().map(allow).collect();
     let with_capability = ALLOWED_WITH.into_iter().filter(|(capability, _)| capabilities.contains(capability));
     calls.extend(with_capability.map(|(_, names)| allow(names)));
@@ -121,7 +121,7 @@ pub fn profile(capabilities: &BTreeSet<&str>) -> Result<LinuxSeccomp, String> {
         })
     }));
     // No rule allows every family: in libseccomp, which other OCI runtimes use, it would override those that forbid one.
-    let allow_family = |operator: &str, family: i32| json!({ "names": ["socket"], "action": "SCMP_ACT_ALLOW", "args": [{ "index": 0, "op": operator, "value": family }] });
+
     calls.push(allow_family("SCMP_CMP_LT", libc::AF_ALG));
     calls.extend(
         (libc::AF_ALG..FAMILIES)
@@ -136,5 +136,15 @@ pub fn profile(capabilities: &BTreeSet<&str>) -> Result<LinuxSeccomp, String> {
         })
     }));
     let profile = json!({ "defaultAction": "SCMP_ACT_ERRNO", "architectures": ["SCMP_ARCH_X86"], "syscalls": calls });
-    serde_json::from_value(profile).map_err(|error| error.to_string())
+    serde_json::from_value(profile).map_err(SeccompError::Syntax)
+}
+
+/// The rule that allows system calls. Their names are separated by white space.
+fn allow(names: &str) -> Value {
+    json!({ "names": names.split_whitespace().collect::<Vec<_>>(), "action": "SCMP_ACT_ALLOW" })
+}
+
+/// The rule that allows sockets whose address family compares to `family` as the operator says.
+fn allow_family(operator: &str, family: i32) -> Value {
+    json!({ "names": ["socket"], "action": "SCMP_ACT_ALLOW", "args": [{ "index": 0, "op": operator, "value": family }] })
 }

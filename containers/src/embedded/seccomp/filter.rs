@@ -7,6 +7,8 @@ use seccompiler::{
     BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter, SeccompRule, TargetArch,
 };
 
+use super::SeccompError;
+
 /// Builds one filter: `action` for the calls, `otherwise` for all others. Ignores names that `number` does not know, as
 /// libseccomp does.
 pub fn filter(
@@ -14,8 +16,7 @@ pub fn filter(
     number: impl Fn(&str) -> Option<i64>,
     action: &SeccompAction,
     otherwise: &SeccompAction,
-) -> Result<BpfProgram, String> {
-    let failed = |error: seccompiler::BackendError| error.to_string();
+) -> Result<BpfProgram, SeccompError> {
     // A call without rules matches whatever its arguments are.
     let mut rules: BTreeMap<i64, Vec<SeccompRule>> = BTreeMap::new();
     for call in calls {
@@ -28,8 +29,9 @@ pub fn filter(
             }
         }
     }
-    let target = TargetArch::try_from(std::env::consts::ARCH).map_err(failed)?;
-    SeccompFilter::new(rules, otherwise.clone(), action.clone(), target).and_then(BpfProgram::try_from).map_err(failed)
+    let target = TargetArch::try_from(std::env::consts::ARCH)?;
+    let filter = SeccompFilter::new(rules, otherwise.clone(), action.clone(), target)?;
+    Ok(BpfProgram::try_from(filter)?)
 }
 
 /// The crate `syscalls` has one call of arm64 under another name than profiles do.
@@ -39,7 +41,7 @@ fn other_name(name: &str) -> Option<&'static str> {
 
 /// All conditions on the arguments must hold. If several conditions are about the same argument, one of them is enough, as in
 /// runc.
-fn alternatives(arguments: &[LinuxSeccompArg]) -> Result<Vec<SeccompRule>, String> {
+fn alternatives(arguments: &[LinuxSeccompArg]) -> Result<Vec<SeccompRule>, SeccompError> {
     let conditions = arguments.iter().map(condition).collect::<Result<Vec<_>, _>>()?;
     let has_repetition =
         arguments.iter().enumerate().any(|(at, one)| arguments[..at].iter().any(|other| other.index() == one.index()));
@@ -48,10 +50,10 @@ fn alternatives(arguments: &[LinuxSeccompArg]) -> Result<Vec<SeccompRule>, Strin
         (false, true) => conditions.into_iter().map(|condition| vec![condition]).collect(),
         (false, false) => vec![conditions],
     };
-    rules.into_iter().map(|rule| SeccompRule::new(rule).map_err(|error| error.to_string())).collect()
+    rules.into_iter().map(|rule| SeccompRule::new(rule).map_err(SeccompError::Compile)).collect()
 }
 
-fn condition(argument: &LinuxSeccompArg) -> Result<SeccompCondition, String> {
+fn condition(argument: &LinuxSeccompArg) -> Result<SeccompCondition, SeccompError> {
     let (operator, value) = match argument.op() {
         LinuxSeccompOperator::ScmpCmpNe => (SeccompCmpOp::Ne, argument.value()),
         LinuxSeccompOperator::ScmpCmpLt => (SeccompCmpOp::Lt, argument.value()),
@@ -63,6 +65,6 @@ fn condition(argument: &LinuxSeccompArg) -> Result<SeccompCondition, String> {
             (SeccompCmpOp::MaskedEq(argument.value()), argument.value_two().unwrap_or_default())
         }
     };
-    let index = u8::try_from(argument.index()).map_err(|error| error.to_string())?;
-    SeccompCondition::new(index, SeccompCmpArgLen::Qword, operator, value).map_err(|error| error.to_string())
+    let index = u8::try_from(argument.index()).map_err(SeccompError::ArgumentIndex)?;
+    SeccompCondition::new(index, SeccompCmpArgLen::Qword, operator, value).map_err(SeccompError::Compile)
 }

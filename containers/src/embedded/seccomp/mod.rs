@@ -20,18 +20,36 @@ pub use self::{default::profile as default_profile, install::install};
 
 const EPERM: u32 = 1;
 
+/// Why a profile cannot be compiled.
+#[derive(Debug, thiserror::Error)]
+pub enum SeccompError {
+    #[error(transparent)]
+    Syntax(#[from] serde_json::Error),
+    #[error("`includes` and `excludes` are extensions of Docker and not supported")]
+    DockerExtension,
+    #[error("SCMP_ACT_NOTIFY is not supported")]
+    NotifyAction,
+    #[error(transparent)]
+    ArgumentIndex(std::num::TryFromIntError),
+    #[error(transparent)]
+    Compile(#[from] seccompiler::BackendError),
+}
+
 /// Parses a profile of the runtime specification.
 ///
 /// # Errors
 /// If the text is no profile, or the profile needs something that is not supported.
-pub fn parse(text: &[u8]) -> Result<LinuxSeccomp, String> {
-    let value: Value = serde_json::from_slice(text).map_err(|error| error.to_string())?;
-    let conditional =
-        |call: &Value| ["includes", "excludes"].iter().any(|key| call[key].as_object().is_some_and(|map| !map.is_empty()));
-    if value["syscalls"].as_array().is_some_and(|calls| calls.iter().any(conditional)) {
-        return Err("`includes` and `excludes` are extensions of Docker and not supported".to_owned());
+pub fn parse(text: &[u8]) -> Result<LinuxSeccomp, SeccompError> {
+    let value: Value = serde_json::from_slice(text)?;
+
+    if value["syscalls"].as_array().is_some_and(|calls| calls.iter().any(is_conditional)) {
+        return Err(SeccompError::DockerExtension);
     }
-    serde_json::from_value(value).map_err(|error| error.to_string())
+    Ok(serde_json::from_value(value)?)
+}
+
+fn is_conditional(call: &Value) -> bool {
+    ["includes", "excludes"].iter().any(|key| call[key].as_object().is_some_and(|map| !map.is_empty()))
 }
 
 /// Compiles a profile to filters, in the order in which they must be installed. The kernel runs all of them and applies the
@@ -39,7 +57,7 @@ pub fn parse(text: &[u8]) -> Result<LinuxSeccomp, String> {
 ///
 /// # Errors
 /// If the profile needs something that the kernel or this runtime does not support.
-pub fn compile(profile: &LinuxSeccomp) -> Result<Vec<BpfProgram>, String> {
+pub fn compile(profile: &LinuxSeccomp) -> Result<Vec<BpfProgram>, SeccompError> {
     let default = compile_action(profile.default_action(), profile.default_errno_ret())?;
     let mut listed = Vec::new();
     let mut by_action: Vec<(SeccompAction, Vec<&LinuxSyscall>)> = Vec::new();
@@ -67,7 +85,7 @@ pub fn compile(profile: &LinuxSeccomp) -> Result<Vec<BpfProgram>, String> {
     Ok(filters)
 }
 
-fn compile_action(action: LinuxSeccompAction, error: Option<u32>) -> Result<SeccompAction, String> {
+fn compile_action(action: LinuxSeccompAction, error: Option<u32>) -> Result<SeccompAction, SeccompError> {
     Ok(match action {
         LinuxSeccompAction::ScmpActKill | LinuxSeccompAction::ScmpActKillThread => SeccompAction::KillThread,
         LinuxSeccompAction::ScmpActKillProcess => SeccompAction::KillProcess,
@@ -76,7 +94,7 @@ fn compile_action(action: LinuxSeccompAction, error: Option<u32>) -> Result<Secc
         LinuxSeccompAction::ScmpActTrace => SeccompAction::Trace(error.unwrap_or(EPERM)),
         LinuxSeccompAction::ScmpActLog => SeccompAction::Log,
         LinuxSeccompAction::ScmpActAllow => SeccompAction::Allow,
-        LinuxSeccompAction::ScmpActNotify => return Err("SCMP_ACT_NOTIFY is not supported".to_owned()),
+        LinuxSeccompAction::ScmpActNotify => return Err(SeccompError::NotifyAction),
     })
 }
 

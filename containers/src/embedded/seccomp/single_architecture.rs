@@ -5,7 +5,7 @@ use std::str::FromStr;
 use oci_spec::runtime::{LinuxSeccomp, LinuxSyscall};
 use seccompiler::{BpfProgram, SeccompAction};
 
-use super::filter::filter;
+use super::{SeccompError, filter::filter};
 
 /// Builds the filter for programs of the machine's own architecture. Programs of others are killed.
 pub fn filters_by_architecture(
@@ -13,7 +13,7 @@ pub fn filters_by_architecture(
     calls: &[&LinuxSyscall],
     action: &SeccompAction,
     otherwise: &SeccompAction,
-) -> Result<Vec<BpfProgram>, String> {
+) -> Result<Vec<BpfProgram>, SeccompError> {
     let number = |name: &str| syscalls::Sysno::from_str(name).ok().map(|call| i64::from(call.id()));
     Ok(vec![filter(calls, number, action, otherwise)?])
 }

@@ -126,7 +126,7 @@ fn profiles_of_the_runtime_specification_are_compiled() {
             "`includes` and `excludes`",
         ),
     ] {
-        let error = compiled(wrong).unwrap_err();
+        let error = compiled(wrong).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
 }

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use oci_spec::runtime::{Arch, LinuxSeccomp, LinuxSyscall};
 use seccompiler::{BpfProgram, SeccompAction, sock_filter};
 
-use super::filter::filter;
+use super::{SeccompError, filter::filter};
 
 /// `AUDIT_ARCH_I386` (linux/audit.h).
 const I386: u32 = 0x4000_0003;
@@ -27,7 +27,7 @@ pub fn filters_by_architecture(
     calls: &[&LinuxSyscall],
     action: &SeccompAction,
     otherwise: &SeccompAction,
-) -> Result<Vec<BpfProgram>, String> {
+) -> Result<Vec<BpfProgram>, SeccompError> {
     let number = |name: &str| syscalls::x86_64::Sysno::from_str(name).ok().map(|call| i64::from(call.id()));
     let mut filter_64_bits = filter(calls, number, action, otherwise)?;
     filter_64_bits.splice(OTHER_ARCHITECTURES + 1..OTHER_ARCHITECTURES + 1, REFUSE_X32);

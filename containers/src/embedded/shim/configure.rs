@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::{
     super::{
         cgroup,
-        failure::{Failure, FailureContext},
+        failure::{LaunchContext, LaunchError},
         in_root::Root,
         seccomp,
         spec::{self, HostInfo, SandboxFiles},
@@ -26,7 +26,7 @@ use super::{
 use crate::{machine, protected_paths, runtime::SeccompProfile};
 
 /// `shim` names the process namespace that the container joins.
-pub fn configuration(pod: &Pod, shim: &ShimRecord, record: &ContainerRecord, root: &Root) -> Result<Value, Failure> {
+pub fn configuration(pod: &Pod, shim: &ShimRecord, record: &ContainerRecord, root: &Root) -> Result<Value, LaunchError> {
     let accounts = Accounts::read(root).step("read the image's users")?;
     let mut credentials = accounts.resolve(&record.config.security, record.defaults.user.as_deref().unwrap_or_default())?;
     if let Some(home) = Accounts::home_in_volumes(&record.config.mounts, credentials.user) {
@@ -38,7 +38,7 @@ pub fn configuration(pod: &Pod, shim: &ShimRecord, record: &ContainerRecord, roo
     if let Some(ids) = pod.sandbox.config.user_namespace
         && let Some(id) = credentials.additional_groups.iter().chain([&credentials.user]).find(|id| **id >= ids.length)
     {
-        return Err(Failure(format!("with hostUsers: false, users and groups must be below {}, and {id} is not", ids.length)));
+        return Err(LaunchError::IdNotMapped { id: *id, mapped: ids.length });
     }
     let existing = |path: PathBuf| path.exists().then_some(path);
     let files = SandboxFiles {
@@ -63,7 +63,7 @@ pub fn configuration(pod: &Pod, shim: &ShimRecord, record: &ContainerRecord, roo
     Ok(configuration)
 }
 
-fn seccomp_profile(pod: &Pod, record: &ContainerRecord, configuration: &Value) -> Result<Option<LinuxSeccomp>, Failure> {
+fn seccomp_profile(pod: &Pod, record: &ContainerRecord, configuration: &Value) -> Result<Option<LinuxSeccomp>, LaunchError> {
     Ok(match record.config.security.effective_seccomp() {
         SeccompProfile::Unconfined => None,
         SeccompProfile::RuntimeDefault => {

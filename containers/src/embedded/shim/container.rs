@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::{
     super::{
         cgroup,
-        failure::{Failure, FailureContext},
+        failure::{LaunchContext, LaunchError},
         launch::{self, config::Configuration},
         spec,
         state::{ContainerRecord, ShimRecord},
@@ -37,7 +37,7 @@ pub struct StartedProcess {
 
 /// Mounts the container's root, writes the container's configuration, and starts the container. `shim` names the process
 /// namespace that it joins.
-pub fn start(pod: &Pod, shim: &ShimRecord, record: &ContainerRecord) -> Result<StartedProcess, Failure> {
+pub fn start(pod: &Pod, shim: &ShimRecord, record: &ContainerRecord) -> Result<StartedProcess, LaunchError> {
     let bundle = pod.dir.container(&record.id);
     let mut files = ContainerFiles::new(pod, &record.id);
     let written = prepare(pod, shim, record, &mut files)?;
@@ -63,7 +63,7 @@ pub fn start(pod: &Pod, shim: &ShimRecord, record: &ContainerRecord) -> Result<S
 }
 
 /// No descriptor of a directory of the machine stays open, as the container's process would inherit it until it executes.
-fn prepare(pod: &Pod, shim: &ShimRecord, record: &ContainerRecord, files: &mut ContainerFiles<'_>) -> Result<Value, Failure> {
+fn prepare(pod: &Pod, shim: &ShimRecord, record: &ContainerRecord, files: &mut ContainerFiles<'_>) -> Result<Value, LaunchError> {
     let root = files.mount_root(record).step("mount rootfs")?;
     let mut prepared = record.clone();
     prepared.config.mounts = files.mounts(record, &root)?;
@@ -77,7 +77,7 @@ fn prepare(pod: &Pod, shim: &ShimRecord, record: &ContainerRecord, files: &mut C
 }
 
 /// Starts a command in the running container whose first process is `first`.
-pub fn exec(pod: &Pod, id: &str, first: i32, command: &[String], options: StreamOptions) -> Result<StartedProcess, Failure> {
+pub fn exec(pod: &Pod, id: &str, first: i32, command: &[String], options: StreamOptions) -> Result<StartedProcess, LaunchError> {
     let text = fs::read(pod.dir.container(id).configuration()).step("read config.json")?;
     let mut written: Value = serde_json::from_slice(&text).step("read config.json")?;
     written["process"] = spec::exec_process(&written, command, options.tty);
@@ -88,19 +88,19 @@ pub fn exec(pod: &Pod, id: &str, first: i32, command: &[String], options: Stream
     })
 }
 
-fn parse(written: &Value) -> Result<Configuration, Failure> {
+fn parse(written: &Value) -> Result<Configuration, LaunchError> {
     Configuration::deserialize(written).step("read the container's configuration")
 }
 
 fn with_streams(
     configuration: &Configuration,
     options: StreamOptions,
-    start: impl FnOnce(&mut Stdio) -> Result<Pid, Failure>,
-) -> Result<StartedProcess, Failure> {
+    start: impl FnOnce(&mut Stdio) -> Result<Pid, LaunchError>,
+) -> Result<StartedProcess, LaunchError> {
     let user = &configuration.process.user;
     let owner = Uid::from_raw(configuration.id_on_machine(user.uid));
     let mut stdio = Stdio::new(options, owner).step("create the standard streams")?;
-    let process = start(&mut stdio).map_err(|failure| format!("unable to start container process: {failure}"))?;
+    let process = start(&mut stdio).map_err(|failure| LaunchError::StartProcess(Box::new(failure)))?;
     let streams = stdio.into_streams().step("receive the terminal").inspect_err(|_| {
         let _ = kill(process, Signal::SIGKILL);
     })?;

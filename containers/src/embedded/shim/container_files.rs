@@ -22,7 +22,7 @@ use super::{
     super::{
         cgroup,
         edits::DeviceMount,
-        failure::{Failure, FailureContext},
+        failure::{LaunchContext, LaunchError},
         file_owner::creating_files_as,
         in_root::{Kind, Root},
         kernel, mount, spec,
@@ -79,7 +79,7 @@ impl<'a> ContainerFiles<'a> {
     }
 
     /// The pod's mounts and the image's volumes, with sources that a plain bind mount can take.
-    pub fn mounts(&mut self, record: &ContainerRecord, root: &Root) -> Result<Vec<Mount>, Failure> {
+    pub fn mounts(&mut self, record: &ContainerRecord, root: &Root) -> Result<Vec<Mount>, LaunchError> {
         let mut mounts = Vec::new();
         for wanted in &record.config.mounts {
             let container_path = Path::new("/").join(&wanted.container_path);
@@ -97,7 +97,7 @@ impl<'a> ContainerFiles<'a> {
     }
 
     /// Gives a device's bind mount a source that a plain bind mount can take.
-    pub fn prepare_device_mount(&mut self, mount: &mut DeviceMount) -> Result<(), Failure> {
+    pub fn prepare_device_mount(&mut self, mount: &mut DeviceMount) -> Result<(), LaunchError> {
         if mount.kind != "bind" {
             return Ok(());
         }
@@ -120,7 +120,7 @@ impl<'a> ContainerFiles<'a> {
 
     /// A `VOLUME` of the image is a second mount of the root's own directory. So it has the image's files without a copy, and
     /// stays writable when the root is not.
-    fn image_volume(&mut self, root: &Root, path: &Path) -> Result<PathBuf, Failure> {
+    fn image_volume(&mut self, root: &Root, path: &Path) -> Result<PathBuf, LaunchError> {
         let action = format!("create the image's volume {path:?}");
         let dir = creating_files_as(self.pod.id_on_machine(0), || root.create(path, Kind::Directory).step(&action))?;
         mount::copy_tree(&dir).and_then(|tree| self.stage(&tree)).step(action)

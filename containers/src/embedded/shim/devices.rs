@@ -9,15 +9,15 @@ use std::{
 use nix::sys::stat::{major, minor};
 
 use crate::{
-    embedded::{edits::DeviceNode, spec::Device},
+    embedded::{edits::DeviceNode, failure::LaunchError, spec::Device},
     runtime::BlockDevice,
 };
 
 /// The node of a volume. It belongs to the container's user.
-pub fn of_volume(device: &BlockDevice) -> Result<DeviceNode, String> {
+pub fn of_volume(device: &BlockDevice) -> Result<DeviceNode, LaunchError> {
     let found = fs::metadata(&device.host_path).ok().and_then(|found| DeviceNode::like(&found, &device.container_path));
     let found = found.filter(|node| node.kind == 'b');
-    let found = found.ok_or_else(|| format!("{} is not a block device", device.host_path.display()))?;
+    let found = found.ok_or_else(|| LaunchError::NotABlockDevice { path: device.host_path.clone() })?;
     Ok(DeviceNode { mode: 0o660, user: None, group: None, permissions: device.permissions().to_owned(), ..found })
 }
 

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::{
     super::{
-        failure::{Failure, FailureContext},
+        failure::{LaunchContext, LaunchError},
         handlers::PROGRAM_DIRS,
         signals,
     },
@@ -36,17 +36,17 @@ impl<'a> Handler<'a> {
     }
 
     /// Creates the container's first process, which waits for [`Handler::start`]. It gets a terminal if it has no pipes.
-    pub fn create(&self, pipes: Option<[OwnedFd; 3]>) -> Result<Pid, Failure> {
+    pub fn create(&self, pipes: Option<[OwnedFd; 3]>) -> Result<Pid, LaunchError> {
         let mut command = self.command("create");
         command.arg("--bundle").arg(&self.bundle);
         self.run_for_process(command, pipes)
     }
 
-    pub fn start(&self) -> Result<(), Failure> {
+    pub fn start(&self) -> Result<(), LaunchError> {
         self.run(self.command("start"))
     }
 
-    pub fn exec(&self, process: &Value, pipes: Option<[OwnedFd; 3]>) -> Result<Pid, Failure> {
+    pub fn exec(&self, process: &Value, pipes: Option<[OwnedFd; 3]>) -> Result<Pid, LaunchError> {
         let file = self.bundle.join("exec.json");
         fs::write(&file, process.to_string()).step("write exec.json")?;
         let mut command = self.command("exec");
@@ -74,7 +74,7 @@ impl<'a> Handler<'a> {
         command
     }
 
-    fn run_for_process(&self, mut command: Command, pipes: Option<[OwnedFd; 3]>) -> Result<Pid, Failure> {
+    fn run_for_process(&self, mut command: Command, pipes: Option<[OwnedFd; 3]>) -> Result<Pid, LaunchError> {
         let file = self.bundle.join("process.pid");
         // runc refuses to replace it.
         drop(fs::remove_file(&file));
@@ -86,10 +86,10 @@ impl<'a> Handler<'a> {
         };
         self.run(command)?;
         let number = fs::read_to_string(&file).ok().and_then(|text| text.trim().parse().ok()).filter(|number| *number > 1);
-        number.map(Pid::from_raw).ok_or_else(|| Failure(format!("{} did not write a process id", self.program.display())))
+        number.map(Pid::from_raw).ok_or_else(|| LaunchError::HandlerWithoutPid { program: self.program.to_path_buf() })
     }
 
-    fn run(&self, mut command: Command) -> Result<(), Failure> {
+    fn run(&self, mut command: Command) -> Result<(), LaunchError> {
         drop(fs::remove_file(self.log()));
         let status = command.arg(self.id).status().step(format_args!("run {}", self.program.display()))?;
         if status.success() {
@@ -99,6 +99,6 @@ impl<'a> Handler<'a> {
         let mut entries = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
         let last_error = entries.rfind(|entry| entry["level"] == "error");
         let cause = last_error.and_then(|entry| entry["msg"].as_str().map(str::to_owned)).unwrap_or_else(|| status.to_string());
-        Err(Failure(format!("{}: {cause}", self.program.display())))
+        Err(LaunchError::Handler { program: self.program.to_path_buf(), message: cause })
     }
 }

@@ -13,7 +13,7 @@ use nix::{
 use crate::{
     embedded::{
         child,
-        failure::{Failure, FailureContext},
+        failure::{LaunchContext, LaunchError},
     },
     runtime::{IdRange, SandboxConfig},
     sysctl::{self, Namespace},
@@ -23,7 +23,7 @@ use crate::{
 const MAX_GROUP: u32 = 0x7fff_ffff;
 
 /// Moves this process into the pod's network, host name and IPC namespaces. Returns the pod's user namespace, if it has one.
-pub fn enter(config: &SandboxConfig) -> Result<Option<File>, Failure> {
+pub fn enter(config: &SandboxConfig) -> Result<Option<File>, LaunchError> {
     let mut shared = CloneFlags::empty();
     shared.set(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWUTS, !config.host_network);
     shared.set(CloneFlags::CLONE_NEWIPC, !config.host_ipc);
@@ -50,7 +50,7 @@ pub fn enter(config: &SandboxConfig) -> Result<Option<File>, Failure> {
 
 /// A child creates all namespaces, so that they belong to the user namespace. This process joins the others and keeps its
 /// privileges.
-fn enter_with_user_namespace(shared: CloneFlags, ids: IdRange) -> Result<File, Failure> {
+fn enter_with_user_namespace(shared: CloneFlags, ids: IdRange) -> Result<File, LaunchError> {
     let holder = child::fork(|report| {
         unshare(CloneFlags::CLONE_NEWUSER | shared).step("create the pod's user namespace (sysctl user.max_user_namespaces)")?;
         report.succeed();
@@ -75,7 +75,7 @@ fn join(holder: Pid, ids: IdRange) -> io::Result<File> {
     File::open(format!("/proc/{holder}/ns/user"))
 }
 
-fn configure(config: &SandboxConfig) -> Result<(), Failure> {
+fn configure(config: &SandboxConfig) -> Result<(), LaunchError> {
     if !config.host_network {
         sethostname(&config.hostname).step("set the host name")?;
         // As in containerd 2 and Docker: in its own network, every user may listen on every port and ping.
@@ -92,13 +92,13 @@ fn configure(config: &SandboxConfig) -> Result<(), Failure> {
             None => false,
         };
         if !is_own || sysctl::file(&name).contains("..") {
-            return Err(Failure(format!("sysctl {name} is not namespaced for this pod")));
+            return Err(LaunchError::SysctlNotNamespaced { name: name.clone() });
         }
         set_parameter(&name, value)?;
     }
     Ok(())
 }
 
-fn set_parameter(name: &str, value: &str) -> Result<(), Failure> {
+fn set_parameter(name: &str, value: &str) -> Result<(), LaunchError> {
     fs::write(format!("/proc/sys/{}", sysctl::file(name)), value).step(format_args!("set sysctl {name} to {value:?}"))
 }

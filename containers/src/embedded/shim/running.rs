@@ -63,9 +63,8 @@ impl RunningContainer {
 
     /// What to wait for: new output, and changes of the clients.
     pub fn descriptors(&self) -> impl Iterator<Item = PollFd<'_>> {
-        let is_held_up = self.is_held_up();
-        let outputs = self.outputs.iter().filter(move |_| !is_held_up);
-        let outputs = outputs.map(|output| PollFd::new(output.file.as_fd(), PollFlags::POLLIN));
+        let outputs = if self.is_held_up() { &[][..] } else { &self.outputs[..] };
+        let outputs = outputs.iter().map(|output| PollFd::new(output.file.as_fd(), PollFlags::POLLIN));
         outputs.chain(self.attachments.iter().flat_map(Attachment::descriptors))
     }
 

@@ -25,7 +25,7 @@ use trireme_primitives::clock::{Clock, SystemClock};
 use super::{
     super::{
         cgroup,
-        failure::{Failure, FailureContext},
+        failure::{LaunchContext, LaunchError},
         protocol::{Request, Response, StreamKind, send, unframe},
         signals,
         state::{self, ContainerRecord, RunRecord, ShimRecord},
@@ -259,7 +259,7 @@ impl Server {
             });
         let (log, started) = match started {
             Ok(started) => started,
-            Err(Failure(message)) => return self.record_failed_start(&record, message),
+            Err(error) => return self.record_failed_start(&record, error.to_string()),
         };
         let run = RunRecord {
             started_at: Some(SystemClock.now()),
@@ -279,13 +279,14 @@ impl Server {
         }
     }
 
-    /// The sandbox's processes for the configuration of a container: its process namespace may be that of another container.
-    fn processes_for(&self, record: &ContainerRecord) -> Result<ShimRecord, String> {
+    /// The sandbox's processes for the configuration of a container: it may share another container's process namespace.
+    fn processes_for(&self, record: &ContainerRecord) -> Result<ShimRecord, LaunchError> {
         let shares_all = self.pod.shim.pause.is_some() || self.pod.sandbox.config.host_pid;
-        let Some(target) = record.config.target_container.as_ref().filter(|_| !shares_all) else {
-            return Ok(self.pod.shim.clone());
+        let target = match &record.config.target_container {
+            Some(target) if !shares_all => target,
+            _ => return Ok(self.pod.shim.clone()),
         };
-        let target = self.containers.get(target).ok_or_else(|| format!("the target container {target} is not running"))?;
+        let target = self.containers.get(target).ok_or_else(|| LaunchError::TargetNotRunning { id: target.clone() })?;
         Ok(ShimRecord { pause: Some(target.process), ..self.pod.shim.clone() })
     }
 
@@ -331,7 +332,7 @@ impl Server {
             return respond(client, &Response::Failed { message });
         }
         match container::exec(&self.pod, id, container.process, command, options) {
-            Err(Failure(message)) => respond(client, &Response::Failed { message }),
+            Err(error) => respond(client, &Response::Failed { message: error.to_string() }),
             Ok(started) => {
                 let Streams { stdin, stdout, stderr, terminal } = started.streams;
                 let streams = [

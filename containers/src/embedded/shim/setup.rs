@@ -66,10 +66,10 @@ pub fn become_sandbox(dir: SandboxDir) -> io::Result<(Pod, UnixListener)> {
     }
     let users = namespaces::enter(config).map_err(io::Error::other)?;
     if !config.host_ipc {
-        let place = dir.shared_memory();
-        fs::create_dir_all(&place)?;
+        let mount_point = dir.shared_memory();
+        fs::create_dir_all(&mount_point)?;
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-        mount(Some("shm"), &place, Some("tmpfs"), flags, Some(SHARED_MEMORY_OPTIONS))?;
+        mount(Some("shm"), &mount_point, Some("tmpfs"), flags, Some(SHARED_MEMORY_OPTIONS))?;
     }
     let pause = if config.share_process_namespace && !config.host_pid { Some(pause::start(&dir.0)?) } else { None };
 
@@ -99,7 +99,7 @@ fn forget_inherited() -> io::Result<()> {
     let open: Vec<i32> =
         fs::read_dir("/proc/self/fd")?.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok()).collect();
     for descriptor in open.into_iter().filter(|descriptor| *descriptor > libc::STDERR_FILENO) {
-        // That of the list is closed already.
+        // The descriptor that was used to list the directory is already closed.
         let _ = close(descriptor);
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::inputs::HostInfo;
+use super::{ConfigurationError, inputs::HostInfo};
 use crate::runtime::ContainerSecurity;
 
 const DEFAULT_CAPABILITIES: [&str; 14] = [
@@ -73,25 +73,26 @@ const CREATE_DEVICE_NODES: &str = "MKNOD";
 /// Refuses unknown capabilities, and those that would give access to every device of the machine.
 ///
 /// # Errors
-/// The message of `CreateContainerError`.
-pub fn verify(security: &ContainerSecurity, filters_devices: bool) -> Result<(), String> {
+/// If the container adds such a capability and is not privileged.
+pub fn verify(security: &ContainerSecurity, filters_devices: bool) -> Result<(), ConfigurationError> {
     if security.privileged {
         return Ok(());
     }
     for text in security.add_capabilities.iter().filter(|text| !text.eq_ignore_ascii_case("ALL")) {
         if parse(text)? == CREATE_DEVICE_NODES && !filters_devices {
-            return Err("capability MKNOD cannot be added: this kernel cannot filter devices (CONFIG_CGROUP_BPF), so only a \
-                        privileged container may make device nodes"
-                .to_owned());
+            return Err(ConfigurationError::MknodNeedsDeviceFilter);
         }
     }
     Ok(())
 }
 
-fn parse(text: &str) -> Result<&'static str, String> {
+fn parse(text: &str) -> Result<&'static str, ConfigurationError> {
     let upper = text.to_ascii_uppercase();
     let name = upper.strip_prefix("CAP_").unwrap_or(&upper);
-    ALL_CAPABILITIES.into_iter().find(|known| *known == name).ok_or_else(|| format!("unknown capability {text:?}"))
+    ALL_CAPABILITIES
+        .into_iter()
+        .find(|known| *known == name)
+        .ok_or_else(|| ConfigurationError::UnknownCapability { name: text.to_owned() })
 }
 
 /// The kernel's number of a capability, with or without `CAP_`.
@@ -109,7 +110,7 @@ pub(super) fn oom_score_adjustment(requested: i32, capabilities: u64) -> i32 {
 }
 
 /// The container's capabilities, by their names in the runtime specification.
-pub(super) fn capabilities(security: &ContainerSecurity, host: &HostInfo) -> Result<BTreeSet<String>, String> {
+pub(super) fn capabilities(security: &ContainerSecurity, host: &HostInfo) -> Result<BTreeSet<String>, ConfigurationError> {
     let available = host.capabilities;
     let is_available = |name: &&str| capability_number(name).is_some_and(|number| available >> number & 1 == 1);
     let everything = ALL_CAPABILITIES.iter().copied().filter(|name| is_available(name));

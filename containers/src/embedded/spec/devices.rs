@@ -8,12 +8,11 @@ use std::{
 
 use serde_json::{Value, json};
 
-use super::inputs::HostInfo;
+use super::{ConfigurationError, inputs::HostInfo};
 use crate::embedded::edits::{DeviceEdits, DeviceNode};
 
 /// The edits override the pod's own mounts, as in containerd. Their variables and groups are in the process already.
-pub(super) fn apply(configuration: &mut Value, edits: &DeviceEdits, host: &HostInfo) -> Result<(), String> {
-    let destination = |mount: &Value| PathBuf::from(mount["destination"].as_str().unwrap_or_default());
+pub(super) fn apply(configuration: &mut Value, edits: &DeviceEdits, host: &HostInfo) -> Result<(), ConfigurationError> {
     replace(&mut configuration["mounts"], edits.mounts.iter().map(|mount| json!(mount)), destination);
     if !edits.mounts.is_empty()
         && let Some(mounts) = configuration["mounts"].as_array_mut()
@@ -31,16 +30,20 @@ pub(super) fn apply(configuration: &mut Value, edits: &DeviceEdits, host: &HostI
     add_nodes(configuration, &edits.nodes, host)
 }
 
+fn destination(mount: &Value) -> PathBuf {
+    PathBuf::from(mount["destination"].as_str().unwrap_or_default())
+}
+
+fn needs_filter(node: &DeviceNode) -> bool {
+    !node.permissions.starts_with("rw") || !node.path.starts_with(Path::new("/dev"))
+}
+
 /// Adds the nodes, and the permissions to use them.
-fn add_nodes(configuration: &mut Value, nodes: &[DeviceNode], host: &HostInfo) -> Result<(), String> {
-    let needs_filter = |node: &&DeviceNode| !node.permissions.starts_with("rw") || !node.path.starts_with(Path::new("/dev"));
+fn add_nodes(configuration: &mut Value, nodes: &[DeviceNode], host: &HostInfo) -> Result<(), ConfigurationError> {
     if !host.filters_devices
-        && let Some(node) = nodes.iter().find(needs_filter)
+        && let Some(node) = nodes.iter().find(|node| needs_filter(node))
     {
-        let path = node.path.display();
-        return Err(format!(
-            "this kernel cannot filter devices (CONFIG_CGROUP_BPF), so the device {path} must be writable and in /dev"
-        ));
+        return Err(ConfigurationError::DeviceNeedsFilter { path: node.path.clone() });
     }
     let user = configuration["process"]["user"].clone();
     let written = nodes.iter().map(|node| {

@@ -7,7 +7,7 @@ mod inputs;
 mod mounts;
 mod resources;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
@@ -31,7 +31,26 @@ const DEFAULT_PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/b
 
 const DEFAULT_TERMINAL: &str = "TERM=xterm";
 
-/// Builds the configuration. The error is the reason why the container cannot run.
+/// Why a container cannot run on this machine as it is specified.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ConfigurationError {
+    #[error("no command specified")]
+    NoCommand,
+    #[error("unknown capability {name:?}")]
+    UnknownCapability { name: String },
+    #[error(
+        "capability MKNOD cannot be added: this kernel cannot filter devices (CONFIG_CGROUP_BPF), so only a privileged \
+         container may make device nodes"
+    )]
+    MknodNeedsDeviceFilter,
+    #[error(
+        "this kernel cannot filter devices (CONFIG_CGROUP_BPF), so the device {} must be writable and in /dev",
+        .path.display()
+    )]
+    DeviceNeedsFilter { path: PathBuf },
+}
+
+/// Builds the content of `config.json`.
 pub fn configuration(
     sandbox: &SandboxRecord,
     shim: &ShimRecord,
@@ -39,7 +58,7 @@ pub fn configuration(
     credentials: &Credentials,
     files: &SandboxFiles,
     host: &HostInfo,
-) -> Result<Value, String> {
+) -> Result<Value, ConfigurationError> {
     let security = &container.config.security;
     let mut configuration = json!({
         "ociVersion": "1.0.2",
@@ -101,7 +120,7 @@ pub fn exec_process(configuration: &Value, command: &[String], has_terminal: boo
 
 /// The command line. The pod's `command` replaces the image's entrypoint and command; the pod's `args` replace the image's
 /// command.
-fn arguments(container: &ContainerRecord) -> Result<Vec<String>, String> {
+fn arguments(container: &ContainerRecord) -> Result<Vec<String>, ConfigurationError> {
     let command = &container.config.command;
     let args = &container.config.args;
     let defaults = &container.defaults;
@@ -114,7 +133,7 @@ fn arguments(container: &ContainerRecord) -> Result<Vec<String>, String> {
         arguments.extend(defaults.cmd.iter().flatten().cloned());
     }
     if arguments.first().is_none_or(String::is_empty) {
-        return Err("no command specified".to_owned());
+        return Err(ConfigurationError::NoCommand);
     }
     Ok(arguments)
 }
@@ -123,26 +142,19 @@ fn arguments(container: &ContainerRecord) -> Result<Vec<String>, String> {
 /// default comes last.
 fn environment(sandbox: &SandboxRecord, container: &ContainerRecord, home: &str) -> Vec<String> {
     let mut environment: Vec<String> = Vec::new();
-    let mut set = |variable: String| {
-        let name_length = variable.find('=').map_or(variable.len(), |equals| equals + 1);
-        match environment.iter_mut().find(|known| known.get(..name_length) == variable.get(..name_length)) {
-            Some(known) => *known = variable,
-            None => environment.push(variable),
-        }
-    };
-    set(DEFAULT_PATH.to_owned());
+    set_variable(&mut environment, DEFAULT_PATH.to_owned());
     if container.config.tty {
-        set(DEFAULT_TERMINAL.to_owned());
+        set_variable(&mut environment, DEFAULT_TERMINAL.to_owned());
     }
-    set(format!("HOSTNAME={}", sandbox.config.hostname));
+    set_variable(&mut environment, format!("HOSTNAME={}", sandbox.config.hostname));
     for variable in container.defaults.env.iter().flatten() {
-        set(variable.clone());
+        set_variable(&mut environment, variable.clone());
     }
     for (name, value) in &container.config.environment {
-        set(format!("{name}={value}"));
+        set_variable(&mut environment, format!("{name}={value}"));
     }
     for variable in &container.device_edits.environment {
-        set(variable.clone());
+        set_variable(&mut environment, variable.clone());
     }
     environment.retain(|variable| variable != "HOME=" && variable.contains('='));
     if !environment.iter().any(|variable| variable.starts_with("HOME=")) {
@@ -151,12 +163,21 @@ fn environment(sandbox: &SandboxRecord, container: &ContainerRecord, home: &str)
     environment
 }
 
+/// Adds `NAME=value`, or replaces the variable with the same name.
+fn set_variable(environment: &mut Vec<String>, variable: String) {
+    let name_length = variable.find('=').map_or(variable.len(), |equals| equals + 1);
+    match environment.iter_mut().find(|known| known.get(..name_length) == variable.get(..name_length)) {
+        Some(known) => *known = variable,
+        None => environment.push(variable),
+    }
+}
+
 fn process(
     sandbox: &SandboxRecord,
     container: &ContainerRecord,
     credentials: &Credentials,
     host: &HostInfo,
-) -> Result<Value, String> {
+) -> Result<Value, ConfigurationError> {
     let config = &container.config;
     let working_directory =
         config.working_directory.clone().or_else(|| container.defaults.working_dir.clone()).unwrap_or_default();

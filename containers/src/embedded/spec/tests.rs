@@ -114,7 +114,7 @@ fn commands_and_arguments_combine_as_documented_by_kubernetes() {
     }
     let (_, _, mut empty) = records();
     empty.defaults = ProcessDefaults::default();
-    assert_eq!(arguments(&empty), Err("no command specified".to_owned()));
+    assert_eq!(arguments(&empty), Err(ConfigurationError::NoCommand));
     empty.defaults = ProcessDefaults { entrypoint: Some(list(&[""])), cmd: Some(list(&["sh"])), ..ProcessDefaults::default() };
     assert_eq!(arguments(&empty), Ok(list(&["sh"])));
 }
@@ -151,7 +151,7 @@ fn capabilities_are_added_and_dropped() {
     assert_eq!(of(security(&[], &[])).len(), 14);
     assert_eq!(of(security(&["NET_ADMIN"], &["ALL"])), BTreeSet::from(["CAP_NET_ADMIN".to_owned()]));
     assert_eq!(of(security(&["ALL"], &["cap_kill"])).len(), 40);
-    assert!(capabilities(&security(&["FLY"], &[]), &host()).is_err());
+    assert!(matches!(capabilities(&security(&["FLY"], &[]), &host()), Err(ConfigurationError::UnknownCapability { .. })));
     assert_eq!(
         capabilities(&security(&[], &[]), &HostInfo { capabilities: 0b1, ..host() }).unwrap(),
         BTreeSet::from(["CAP_CHOWN".to_owned()]),
@@ -231,7 +231,7 @@ fn without_a_device_filter_a_container_cannot_create_or_use_device_nodes() {
     container.config.security.add_capabilities = vec!["ALL".to_owned()];
     assert!(!bounding(&build(&container).unwrap()).contains(&json!("CAP_MKNOD")), "ALL does not include it");
     container.config.security.add_capabilities = vec!["cap_mknod".to_owned()];
-    assert!(build(&container).unwrap_err().contains("MKNOD cannot be added"));
+    assert!(build(&container).unwrap_err().to_string().contains("MKNOD cannot be added"));
     assert_eq!(verify(&container.config.security, true), Ok(()), "with a filter");
     container.config.security.privileged = true;
     assert!(bounding(&build(&container).unwrap()).contains(&json!("CAP_MKNOD")));

@@ -1,4 +1,4 @@
-//! The requests of one pull to one host. Follows redirects, and answers a challenge whenever one comes.
+//! The requests of one pull to one host. Follows redirects, and logs in whenever a server sends a challenge.
 
 use std::{
     cell::{OnceCell, RefCell},
@@ -11,11 +11,11 @@ use reqwest::{Client, Response, redirect};
 use url::{Origin, Url};
 
 use super::{
-    failure::{Failure, FailureKind},
+    failure::{RequestError, RequestErrorKind},
     host::{Capabilities, Host, host_and_port},
     login::Login,
     options::{Proxies, RegistryOptions, use_proxies},
-    tls,
+    tls::{self, CertificateFileError},
 };
 use crate::{image::reference::ImageReference, runtime::RegistryCredentials};
 
@@ -25,6 +25,18 @@ const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// The redirects and challenges of one request.
 const MAX_STEPS: usize = 12;
 const USER_AGENT: &str = concat!("trireme/", env!("CARGO_PKG_VERSION"));
+
+/// Why the node's settings do not give an HTTP client for a host.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SetupError {
+    #[error(transparent)]
+    Tls(#[from] CertificateFileError),
+    /// The proxy's address may contain a password, so the error has only the name of the variable.
+    #[error("{variable} is not the URL of an HTTP proxy, such as http://proxy:3128")]
+    InvalidProxy { variable: &'static str },
+    #[error("failed to make an HTTP client: {0:?}")]
+    Client(reqwest::Error),
+}
 
 pub(super) struct Request {
     pub method: Method,
@@ -41,8 +53,8 @@ pub(super) struct Connection {
     /// Follows no redirects, as each server has an authorization of its own.
     client: Client,
     token_client: Client,
-    /// The root that has answered, or why none has. A host that is down costs its timeout only once.
-    reached: OnceCell<Result<Url, Failure>>,
+    /// The root that has responded, or why none has. A host that is down costs its timeout only once.
+    reached: OnceCell<Result<Url, RequestError>>,
     authorizations: RefCell<HashMap<Origin, HeaderValue>>,
 }
 
@@ -53,7 +65,7 @@ impl Connection {
         options: &RegistryOptions,
         image: &ImageReference,
         credentials: Option<&RegistryCredentials>,
-    ) -> Result<Connection, String> {
+    ) -> Result<Connection, SetupError> {
         let tls = tls::client_config(&host.tls, ca_advice(options, &image.registry))?;
         let client = |redirects: redirect::Policy| {
             let builder = Client::builder()
@@ -62,7 +74,7 @@ impl Connection {
                 .redirect(redirects)
                 .connect_timeout(host.connect_timeout.unwrap_or(CONNECT_TIMEOUT))
                 .read_timeout(READ_TIMEOUT);
-            use_proxies(&options.proxies, builder)?.build().map_err(|error| format!("failed to make an HTTP client: {error:?}"))
+            use_proxies(&options.proxies, builder)?.build().map_err(SetupError::Client)
         };
         Ok(Connection {
             client: client(redirect::Policy::none())?,
@@ -81,15 +93,15 @@ impl Connection {
     }
 
     /// Returns only a successful response.
-    pub async fn send(&self, request: &Request) -> Result<Response, Failure> {
+    pub async fn send(&self, request: &Request) -> Result<Response, RequestError> {
         if let Some(reached) = self.reached.get() {
             return self.follow(&reached.clone()?, request).await;
         }
-        let mut refused: Option<Failure> = None;
+        let mut refused: Option<RequestError> = None;
         for root in &self.host.roots {
             let url = self.url(root, &request.path);
             match self.send_once(root, &url, request).await {
-                Err(failure) if failure.kind == FailureKind::NoConnection => {
+                Err(failure) if failure.kind == RequestErrorKind::NoConnection => {
                     refused = Some(refused.map_or(failure.clone(), |first| first.followed_by(&failure.to_string())));
                 }
                 first => {
@@ -98,17 +110,17 @@ impl Connection {
                 }
             }
         }
-        let failure = refused.unwrap_or_else(|| Failure::protocol("the host has no address".to_owned()));
+        let failure = refused.unwrap_or_else(|| RequestError::protocol("the host has no address".to_owned()));
         self.reached.get_or_init(|| Err(failure.clone()));
         Err(failure)
     }
 
-    async fn follow(&self, root: &Url, request: &Request) -> Result<Response, Failure> {
+    async fn follow(&self, root: &Url, request: &Request) -> Result<Response, RequestError> {
         let first = self.send_once(root, &self.url(root, &request.path), request).await?;
         self.follow_from(root, request, first).await
     }
 
-    async fn follow_from(&self, root: &Url, request: &Request, mut response: Response) -> Result<Response, Failure> {
+    async fn follow_from(&self, root: &Url, request: &Request, mut response: Response) -> Result<Response, RequestError> {
         let mut challengers = HashSet::new();
         for _ in 0..MAX_STEPS {
             let status = response.status();
@@ -123,18 +135,18 @@ impl Connection {
                 _ if status.is_redirection() => location(&response),
                 _ => None,
             };
-            let Some(next) = next else { return Err(Failure::of_response(response).await) };
+            let Some(next) = next else { return Err(RequestError::from_response(response).await) };
             response = self.send_once(root, &next, request).await?;
         }
-        Err(Failure::protocol(format!("{} redirects more than {MAX_STEPS} times", host_and_port(root))))
+        Err(RequestError::protocol(format!("{} redirects more than {MAX_STEPS} times", host_and_port(root))))
     }
 
     /// Returns whether there is a new authorization to try.
-    async fn log_in(&self, root: &Url, challenge: &Response) -> Result<bool, Failure> {
+    async fn log_in(&self, root: &Url, challenge: &Response) -> Result<bool, RequestError> {
         let login = Login {
             client: &self.token_client,
             proxies: &self.proxies,
-            credentials: self.credentials.as_ref().filter(|_| is_same_server(root, challenge.url())),
+            credentials: if is_same_server(root, challenge.url()) { self.credentials.as_ref() } else { None },
             default_scope: &format!("repository:{}:pull", self.image.repository),
         };
         let Some(authorization) = login.respond(challenge.headers()).await? else { return Ok(false) };
@@ -142,7 +154,7 @@ impl Connection {
         Ok(true)
     }
 
-    async fn send_once(&self, root: &Url, url: &Url, request: &Request) -> Result<Response, Failure> {
+    async fn send_once(&self, root: &Url, url: &Url, request: &Request) -> Result<Response, RequestError> {
         let mut headers = request.headers.clone();
         if is_same_server(root, url) {
             headers.extend(self.host.headers.clone());
@@ -151,7 +163,7 @@ impl Connection {
             headers.insert(header::AUTHORIZATION, authorization.clone());
         }
         let response = self.client.request(request.method.clone(), url.clone()).headers(headers).send().await;
-        response.map_err(|error| Failure::of_transport(url, self.proxies.address_for(url.as_str()), error))
+        response.map_err(|error| RequestError::from_transport(url, self.proxies.address_for(url.as_str()), error))
     }
 
     fn url(&self, root: &Url, path: &str) -> Url {

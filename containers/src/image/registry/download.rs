@@ -6,7 +6,7 @@ use reqwest::Response;
 use ring::digest::{Context, SHA256};
 
 use super::{
-    failure::Failure,
+    failure::RequestError,
     repository::{Repository, check_digest},
     retry::Attempts,
 };
@@ -58,7 +58,7 @@ impl<'a> Download<'a> {
         }
         let found = format_digest(self.hasher.clone().finish().as_ref());
         if found != self.blob.digest {
-            return Err(self.error(Failure::protocol(format!("its content has digest {found}"))));
+            return Err(self.error(RequestError::protocol(format!("its content has digest {found}"))));
         }
         Ok(None)
     }
@@ -66,21 +66,23 @@ impl<'a> Download<'a> {
     async fn open(&self) -> Result<Body, ImageError> {
         let response = self.repository.open_blob(&self.blob.digest, self.done_bytes).await?;
         let known_bytes = first_byte(&response).and_then(|first| self.done_bytes.checked_sub(first));
-        let known_bytes = known_bytes.ok_or_else(|| self.error(Failure::protocol("the server sent another range".to_owned())))?;
+        let known_bytes =
+            known_bytes.ok_or_else(|| self.error(RequestError::protocol("the server sent another range".to_owned())))?;
         Ok(Body { response, known_bytes })
     }
 
-    fn error(&self, failure: Failure) -> ImageError {
+    fn error(&self, failure: RequestError) -> ImageError {
         let position = format!("layer {}, after {} of {} bytes", self.blob.digest, self.done_bytes, self.blob.size);
         self.repository.error(&failure.preceded_by(&position), &[])
     }
 }
 
 impl Body {
-    async fn next_new_chunk(&mut self) -> Result<Bytes, Failure> {
+    async fn next_new_chunk(&mut self) -> Result<Bytes, RequestError> {
         loop {
-            let chunk = self.response.chunk().await.map_err(|error| Failure::of_transport(self.response.url(), None, error))?;
-            let mut chunk = chunk.ok_or_else(|| Failure::interrupted(self.response.url(), "the response is too short"))?;
+            let chunk =
+                self.response.chunk().await.map_err(|error| RequestError::from_transport(self.response.url(), None, error))?;
+            let mut chunk = chunk.ok_or_else(|| RequestError::interrupted(self.response.url(), "the response is too short"))?;
             let known = usize::try_from(self.known_bytes).unwrap_or(usize::MAX).min(chunk.len());
             chunk.advance(known);
             self.known_bytes -= known as u64;

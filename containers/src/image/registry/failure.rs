@@ -14,15 +14,15 @@ const MAX_ERROR_BODY_BYTES: u64 = 64 << 10;
 const MAX_EXPLANATION_CHARS: usize = 300;
 
 #[derive(Clone, Debug)]
-pub(super) struct Failure {
-    pub kind: FailureKind,
+pub(super) struct RequestError {
+    pub kind: RequestErrorKind,
     message: String,
     /// How long the server wants to be left alone.
     pub retry_after: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FailureKind {
+pub(super) enum RequestErrorKind {
     /// The name, the connection or the TLS handshake has failed.
     NoConnection,
     /// The connection has ended or stalled.
@@ -32,30 +32,30 @@ pub(super) enum FailureKind {
     Protocol,
 }
 
-impl Failure {
-    pub fn protocol(message: String) -> Failure {
-        Failure { kind: FailureKind::Protocol, message, retry_after: None }
+impl RequestError {
+    pub fn protocol(message: String) -> RequestError {
+        RequestError { kind: RequestErrorKind::Protocol, message, retry_after: None }
     }
 
-    pub fn interrupted(url: &Url, cause: &str) -> Failure {
+    pub fn interrupted(url: &Url, cause: &str) -> RequestError {
         let message = format!("the connection to {} failed: {cause}", host_and_port(url));
-        Failure { kind: FailureKind::Interrupted, message, retry_after: None }
+        RequestError { kind: RequestErrorKind::Interrupted, message, retry_after: None }
     }
 
     /// `proxy` is the one that the request went through.
-    pub fn of_transport(url: &Url, proxy: Option<String>, error: reqwest::Error) -> Failure {
+    pub fn from_transport(url: &Url, proxy: Option<String>, error: reqwest::Error) -> RequestError {
         let is_connect = error.is_connect();
         let cause =
             if error.is_timeout() { "timed out waiting for a response".to_owned() } else { first_cause(&error.without_url()) };
         if !is_connect {
-            return Failure::interrupted(url, &cause);
+            return RequestError::interrupted(url, &cause);
         }
         let through = proxy.map(|proxy| format!(" through the proxy {proxy}")).unwrap_or_default();
         let message = format!("failed to connect to {}://{}{through}: {cause}", url.scheme(), host_and_port(url));
-        Failure { kind: FailureKind::NoConnection, message, retry_after: None }
+        RequestError { kind: RequestErrorKind::NoConnection, message, retry_after: None }
     }
 
-    pub async fn of_response(response: Response) -> Failure {
+    pub async fn from_response(response: Response) -> RequestError {
         let status = response.status();
         let retry_after = retry_after(response.headers());
         let mut message = format!("{} answered {status}", host_and_port(response.url()));
@@ -65,40 +65,40 @@ impl Failure {
         if let Some(wait) = retry_after {
             message = format!("{message} (retry after {} s)", wait.as_secs());
         }
-        Failure { kind: FailureKind::Status(status), message, retry_after }
+        RequestError { kind: RequestErrorKind::Status(status), message, retry_after }
     }
 
-    pub fn preceded_by(self, text: &str) -> Failure {
-        Failure { message: format!("{text}: {}", self.message), ..self }
+    pub fn preceded_by(self, text: &str) -> RequestError {
+        RequestError { message: format!("{text}: {}", self.message), ..self }
     }
 
-    pub fn followed_by(self, text: &str) -> Failure {
-        Failure { message: format!("{}; {text}", self.message), ..self }
+    pub fn followed_by(self, text: &str) -> RequestError {
+        RequestError { message: format!("{}; {text}", self.message), ..self }
     }
 
     /// Whether the same request may succeed a moment later.
     pub fn is_transient(&self) -> bool {
         match self.kind {
-            FailureKind::Interrupted => true,
-            FailureKind::Status(status) => matches!(status.as_u16(), 408 | 429 | 500 | 502..=504),
-            FailureKind::NoConnection | FailureKind::Protocol => false,
+            RequestErrorKind::Interrupted => true,
+            RequestErrorKind::Status(status) => matches!(status.as_u16(), 408 | 429 | 500 | 502..=504),
+            RequestErrorKind::NoConnection | RequestErrorKind::Protocol => false,
         }
     }
 }
 
-impl fmt::Display for Failure {
+impl fmt::Display for RequestError {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(&self.message)
     }
 }
 
 /// Reads a whole body of at most `limit_bytes`.
-pub(super) async fn read_body(mut response: Response, limit_bytes: u64) -> Result<Vec<u8>, Failure> {
+pub(super) async fn read_body(mut response: Response, limit_bytes: u64) -> Result<Vec<u8>, RequestError> {
     let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(|error| Failure::of_transport(response.url(), None, error))? {
+    while let Some(chunk) = response.chunk().await.map_err(|error| RequestError::from_transport(response.url(), None, error))? {
         body.extend_from_slice(&chunk);
         if body.len() as u64 > limit_bytes {
-            return Err(Failure::protocol(format!("{} sent more than {limit_bytes} bytes", host_and_port(response.url()))));
+            return Err(RequestError::protocol(format!("{} sent more than {limit_bytes} bytes", host_and_port(response.url()))));
         }
     }
     Ok(body)

@@ -32,7 +32,7 @@ impl Default for Capabilities {
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct TlsSettings {
-    /// PEM files with CAs that are trusted besides those of the machine.
+    /// PEM files with CAs that are trusted besides the machine's CAs.
     pub ca_certificates: Vec<PathBuf>,
     pub client_certificates: Vec<ClientCertificate>,
     pub skip_verify: bool,

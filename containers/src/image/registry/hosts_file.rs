@@ -12,6 +12,24 @@ use url::Url;
 
 use super::host::{Capabilities, ClientCertificate, Host, TlsSettings};
 
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HostsFileError {
+    #[error("line {line}: {}", .cause.message())]
+    Syntax { line: usize, cause: toml::de::Error },
+    #[error("host {address:?}: {}", .cause.message())]
+    HostSettings { address: String, cause: Box<toml::de::Error> },
+    #[error("{address:?} is not an HTTP or HTTPS URL")]
+    InvalidUrl { address: String },
+    #[error("{name:?} is not a capability; use \"pull\" and \"resolve\"")]
+    UnknownCapability { name: String },
+    #[error("each entry of `client` must be one file, or a certificate and its key")]
+    InvalidClient,
+    #[error("the header {name:?} has a character that HTTP does not allow")]
+    InvalidHeader { name: String },
+    #[error("dial_timeout {text:?} is not a duration, such as \"5s\"")]
+    InvalidDialTimeout { text: String },
+}
+
 #[derive(Deserialize)]
 struct HostsFile {
     server: Option<String>,
@@ -56,14 +74,16 @@ impl<T> OneOrMany<T> {
 }
 
 /// Returns the mirrors and then the server, which has no roots if the file names none. Relative paths start at `dir`.
-pub(super) fn parse(text: &str, dir: &Path) -> Result<Vec<Host>, String> {
+pub(super) fn parse(text: &str, dir: &Path) -> Result<Vec<Host>, HostsFileError> {
     let file: HostsFile = toml::from_str(text).map_err(|error| {
         let line = error.span().map_or(0, |span| text.bytes().take(span.start).filter(|byte| *byte == b'\n').count());
-        format!("line {}: {}", line + 1, error.message())
+        HostsFileError::Syntax { line: line + 1, cause: error }
     })?;
     let mut hosts = Vec::new();
     for (address, settings) in file.host {
-        let settings: HostSettings = settings.try_into().map_err(|error| format!("host {address:?}: {}", error.message()))?;
+        let settings: HostSettings = settings
+            .try_into()
+            .map_err(|cause| HostsFileError::HostSettings { address: address.clone(), cause: Box::new(cause) })?;
         hosts.push(settings.into_host(Some(&address), dir)?);
     }
     hosts.push(file.settings.into_host(file.server.as_deref().filter(|server| !server.is_empty()), dir)?);
@@ -71,7 +91,7 @@ pub(super) fn parse(text: &str, dir: &Path) -> Result<Vec<Host>, String> {
 }
 
 impl HostSettings {
-    fn into_host(self, address: Option<&str>, dir: &Path) -> Result<Host, String> {
+    fn into_host(self, address: Option<&str>, dir: &Path) -> Result<Host, HostsFileError> {
         // containerd skips them too, and a newer one may know them.
         for key in self.unknown.keys() {
             tracing::warn!(dir = %dir.display(), key, "hosts.toml has an unknown key; ignoring it");
@@ -89,53 +109,54 @@ impl HostSettings {
     }
 }
 
-fn root(address: &str, override_path: bool) -> Result<Url, String> {
+fn root(address: &str, override_path: bool) -> Result<Url, HostsFileError> {
     let whole = if address.contains("://") { address.to_owned() } else { format!("https://{address}") };
     let url = Url::parse(&whole).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
-    let mut url = url.ok_or_else(|| format!("{address:?} is not an HTTP or HTTPS URL"))?;
+    let mut url = url.ok_or_else(|| HostsFileError::InvalidUrl { address: address.to_owned() })?;
     let path = url.path().trim_end_matches('/').to_owned();
     url.set_path(&if override_path || path.ends_with("/v2") { path } else { format!("{path}/v2") });
     Ok(url)
 }
 
-fn capabilities(names: &[String]) -> Result<Capabilities, String> {
+fn capabilities(names: &[String]) -> Result<Capabilities, HostsFileError> {
     let mut capabilities = Capabilities { pull: names.is_empty(), resolve: names.is_empty() };
     for name in names {
         match name.to_lowercase().as_str() {
             "pull" => capabilities.pull = true,
             "resolve" => capabilities.resolve = true,
             "push" | "referrers" => {}
-            _ => return Err(format!("{name:?} is not a capability; use \"pull\" and \"resolve\"")),
+            _ => return Err(HostsFileError::UnknownCapability { name: name.clone() }),
         }
     }
     Ok(capabilities)
 }
 
-fn client_certificate(files: &[PathBuf], dir: &Path) -> Result<ClientCertificate, String> {
+fn client_certificate(files: &[PathBuf], dir: &Path) -> Result<ClientCertificate, HostsFileError> {
     let (certificate, key) = match files {
         [both] => (both, both),
         [both, none] if none.as_os_str().is_empty() => (both, both),
         [certificate, key] => (certificate, key),
-        _ => return Err("each entry of `client` must be one file, or a certificate and its key".to_owned()),
+        _ => return Err(HostsFileError::InvalidClient),
     };
     Ok(ClientCertificate { certificate: dir.join(certificate), key: dir.join(key) })
 }
 
-fn headers(table: BTreeMap<String, OneOrMany<String>>) -> Result<HeaderMap, String> {
+fn headers(table: BTreeMap<String, OneOrMany<String>>) -> Result<HeaderMap, HostsFileError> {
     let mut headers = HeaderMap::new();
     for (name, values) in table {
         for value in values.into_vec() {
-            let header = HeaderName::try_from(&name).ok().zip(HeaderValue::try_from(value).ok());
-            let (name, value) = header.ok_or_else(|| format!("the header {name:?} has a character that HTTP does not allow"))?;
+            let (Ok(name), Ok(value)) = (HeaderName::try_from(&name), HeaderValue::try_from(value)) else {
+                return Err(HostsFileError::InvalidHeader { name });
+            };
             headers.append(name, value);
         }
     }
     Ok(headers)
 }
 
-fn duration(text: &str) -> Result<Duration, String> {
+fn duration(text: &str) -> Result<Duration, HostsFileError> {
     let parsed = text.parse::<jiff::SignedDuration>().ok().and_then(|duration| Duration::try_from(duration).ok());
-    parsed.ok_or_else(|| format!("dial_timeout {text:?} is not a duration, such as \"5s\""))
+    parsed.ok_or_else(|| HostsFileError::InvalidDialTimeout { text: text.to_owned() })
 }
 
 #[cfg(test)]
@@ -177,7 +198,7 @@ mod tests {
             ("dial_timeout = '5'", "is not a duration"),
             ("header = { x = \"a\\nb\" }", "the header \"x\""),
         ] {
-            let error = parse(text, Path::new("/")).unwrap_err();
+            let error = parse(text, Path::new("/")).unwrap_err().to_string();
             assert!(error.contains(expected) && !error.contains('\n'), "{text}: {error}");
         }
     }

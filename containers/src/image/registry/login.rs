@@ -1,4 +1,4 @@
-//! Answers a registry's challenge: with the password, or with a token from the service that the challenge names
+//! Responds to a registry's challenge: with the password, or with a token from the service that the challenge names
 //! (`docs/spec/auth` in distribution).
 
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -9,7 +9,7 @@ use url::{Url, form_urlencoded};
 
 use super::{
     challenge::{self, Challenge},
-    failure::{Failure, FailureKind, read_body},
+    failure::{RequestError, RequestErrorKind, read_body},
     host::host_and_port,
     options::Proxies,
 };
@@ -33,7 +33,7 @@ struct TokenResponse {
 
 impl Login<'_> {
     /// The value of `Authorization` for a 401 with these headers. `None` if there is nothing to offer.
-    pub async fn respond(&self, headers: &HeaderMap) -> Result<Option<HeaderValue>, Failure> {
+    pub async fn respond(&self, headers: &HeaderMap) -> Result<Option<HeaderValue>, RequestError> {
         let values = headers.get_all(header::WWW_AUTHENTICATE).iter();
         let challenges: Vec<_> = values.flat_map(|value| challenge::parse(&String::from_utf8_lossy(value.as_bytes()))).collect();
         let find = |scheme: &str| challenges.iter().find(|challenge| challenge.scheme.eq_ignore_ascii_case(scheme));
@@ -48,16 +48,17 @@ impl Login<'_> {
             _ => return Ok(None),
         };
         let value = HeaderValue::try_from(authorization);
-        let mut value = value.map_err(|_| Failure::protocol("the token has a character that HTTP does not allow".to_owned()))?;
+        let mut value =
+            value.map_err(|_| RequestError::protocol("the token has a character that HTTP does not allow".to_owned()))?;
         value.set_sensitive(true);
         Ok(Some(value))
     }
 
-    async fn fetch_token(&self, challenge: &Challenge) -> Result<String, Failure> {
+    async fn fetch_token(&self, challenge: &Challenge) -> Result<String, RequestError> {
         let parameter = |name: &str| challenge.parameter(name).map(str::to_owned);
         let realm = parameter("realm").and_then(|realm| Url::parse(&realm).ok());
-        let realm =
-            realm.ok_or_else(|| Failure::protocol("the authentication challenge does not name a token service".to_owned()))?;
+        let realm = realm
+            .ok_or_else(|| RequestError::protocol("the authentication challenge does not name a token service".to_owned()))?;
         let service = parameter("service").map(|service| ("service", service));
         let scopes = parameter("scope").filter(|scopes| !scopes.is_empty()).unwrap_or_else(|| self.default_scope.to_owned());
 
@@ -74,24 +75,26 @@ impl Login<'_> {
         }
         match self.ask(&realm, get.basic_auth(username, Some(password))).await {
             // The service knows only OAuth2.
-            Err(Failure { kind: FailureKind::Status(StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED), .. }) => {
-                self.ask(&realm, post(&[("grant_type", "password"), ("username", username), ("password", password)])).await
-            }
+            Err(RequestError {
+                kind: RequestErrorKind::Status(StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED), ..
+            }) => self.ask(&realm, post(&[("grant_type", "password"), ("username", username), ("password", password)])).await,
             result => result,
         }
     }
 
-    async fn ask(&self, realm: &Url, request: RequestBuilder) -> Result<String, Failure> {
+    async fn ask(&self, realm: &Url, request: RequestBuilder) -> Result<String, RequestError> {
         let response = request
             .send()
             .await
-            .map_err(|error| Failure::of_transport(realm, self.proxies.address_for(realm.as_str()), error))?;
+            .map_err(|error| RequestError::from_transport(realm, self.proxies.address_for(realm.as_str()), error))?;
         if !response.status().is_success() {
-            return Err(Failure::of_response(response).await);
+            return Err(RequestError::from_response(response).await);
         }
         let reply =
             trireme_text::go_json::from_slice::<TokenResponse>(&read_body(response, MAX_TOKEN_RESPONSE_BYTES).await?).ok();
         let mut tokens = reply.into_iter().flat_map(|reply| [reply.access_token, reply.token]).flatten();
-        tokens.find(|token| !token.is_empty()).ok_or_else(|| Failure::protocol(format!("{} sent none", host_and_port(realm))))
+        tokens
+            .find(|token| !token.is_empty())
+            .ok_or_else(|| RequestError::protocol(format!("{} sent none", host_and_port(realm))))
     }
 }

@@ -5,6 +5,8 @@ use std::{collections::BTreeMap, path::PathBuf};
 use reqwest::{ClientBuilder, NoProxy, Proxy};
 pub use trireme_transport::proxies::Proxies;
 
+use super::connection::SetupError;
+
 /// Where containerd and Docker have a directory of settings for each registry.
 pub const CONFIG_DIRS: [&str; 2] = ["/etc/containerd/certs.d", "/etc/docker/certs.d"];
 
@@ -24,16 +26,17 @@ pub struct RegistryOptions {
 }
 
 /// Makes a client use these proxies and no others.
-pub(super) fn use_proxies(proxies: &Proxies, mut client: ClientBuilder) -> Result<ClientBuilder, String> {
+pub(super) fn use_proxies(proxies: &Proxies, mut client: ClientBuilder) -> Result<ClientBuilder, SetupError> {
     client = client.no_proxy();
     let Proxies { http, https, .. } = proxies;
     for (name, address, proxy) in [("HTTP_PROXY", http, Proxy::http(http)), ("HTTPS_PROXY", https, Proxy::https(https))] {
         if address.is_empty() {
             continue;
         }
-        // The address may have a password, so the message does not repeat it.
-        let proxy = proxy.ok().filter(|_| !address.starts_with("socks"));
-        let proxy = proxy.ok_or_else(|| format!("{name} is not the URL of an HTTP proxy, such as http://proxy:3128"))?;
+        let proxy = match proxy {
+            Ok(proxy) if !address.starts_with("socks") => proxy,
+            _ => return Err(SetupError::InvalidProxy { variable: name }),
+        };
         client = client.proxy(proxy.no_proxy(NoProxy::from_string(&proxies.exception_list())));
     }
     Ok(client)

@@ -5,7 +5,7 @@ use reqwest::Response;
 
 use super::{
     connection::{Connection, Request},
-    failure::{Failure, FailureKind, read_body},
+    failure::{RequestError, RequestErrorKind, read_body},
     hosts::hosts_of,
     options::RegistryOptions,
     retry::Attempts,
@@ -72,7 +72,8 @@ impl Repository {
                     }
                 }
                 // Some registries do not know HEAD, and the others explain a refusal only in the body.
-                Err(Failure { kind: FailureKind::Status(status), .. }) if matches!(status.as_u16(), 400 | 403..=405 | 501) => {}
+                Err(RequestError { kind: RequestErrorKind::Status(status), .. })
+                    if matches!(status.as_u16(), 400 | 403..=405 | 501) => {}
                 Err(failure) => return Err(failure),
             }
             let document = fetch_document(connection, &manifest_request(Method::GET, name), self.image.digest.as_deref()).await?;
@@ -96,14 +97,22 @@ impl Repository {
 
     /// Asks for a blob from `offset` on. The response may start earlier.
     pub(super) async fn open_blob(&self, digest: &str, offset: u64) -> Result<Response, ImageError> {
-        let range = HeaderValue::try_from(format!("bytes={offset}-")).ok().filter(|_| offset > 0);
-        let headers = range.into_iter().map(|range| (header::RANGE, range)).collect();
+        let mut headers = http::HeaderMap::new();
+        if offset > 0
+            && let Ok(range) = HeaderValue::try_from(format!("bytes={offset}-"))
+        {
+            headers.insert(header::RANGE, range);
+        }
         let request = Request { method: Method::GET, path: format!("blobs/{digest}"), headers };
         self.ask(Purpose::FetchByDigest, async |connection| connection.send(&request).await).await
     }
 
     /// Only the last host gets further attempts: the next host is the faster remedy for a mirror that fails.
-    async fn ask<T>(&self, purpose: Purpose, request: impl AsyncFn(&Connection) -> Result<T, Failure>) -> Result<T, ImageError> {
+    async fn ask<T>(
+        &self,
+        purpose: Purpose,
+        request: impl AsyncFn(&Connection) -> Result<T, RequestError>,
+    ) -> Result<T, ImageError> {
         let is_capable = |connection: &&Connection| match purpose {
             Purpose::ResolveTag => connection.capabilities().resolve,
             Purpose::FetchByDigest => connection.capabilities().pull,
@@ -129,21 +138,25 @@ impl Repository {
         }
     }
 
-    pub(super) fn error(&self, failure: &Failure, mirror_failures: &[Failure]) -> ImageError {
+    pub(super) fn error(&self, failure: &RequestError, mirror_failures: &[RequestError]) -> ImageError {
         let advice = match failure.kind {
-            FailureKind::Status(StatusCode::UNAUTHORIZED) if self.has_credentials => "; check the image's name and the password",
-            FailureKind::Status(StatusCode::UNAUTHORIZED) => "; the image does not exist, or the pod needs an image pull secret",
+            RequestErrorKind::Status(StatusCode::UNAUTHORIZED) if self.has_credentials => {
+                "; check the image's name and the password"
+            }
+            RequestErrorKind::Status(StatusCode::UNAUTHORIZED) => {
+                "; the image does not exist, or the pod needs an image pull secret"
+            }
             _ => "",
         };
         let mirrors: String = mirror_failures.iter().map(|failure| format!(" (mirror: {failure})")).collect();
         let message = format!("failed to pull image \"{}\": {failure}{advice}{mirrors}", self.image);
-        let is_refusal = |failure: &Failure| {
-            matches!(failure.kind, FailureKind::Status(status) if status.is_client_error()) && !failure.is_transient()
+        let is_refusal = |failure: &RequestError| {
+            matches!(failure.kind, RequestErrorKind::Status(status) if status.is_client_error()) && !failure.is_transient()
         };
         // Where only a mirror can be reached, it may accept the next login.
-        let mirror_wants_login = |failure: &Failure| failure.kind == FailureKind::Status(StatusCode::UNAUTHORIZED);
+        let mirror_wants_login = |failure: &RequestError| failure.kind == RequestErrorKind::Status(StatusCode::UNAUTHORIZED);
         match failure.kind {
-            FailureKind::Protocol => ImageError::Invalid(message),
+            RequestErrorKind::Protocol => ImageError::Invalid(message),
             _ if is_refusal(failure) || mirror_failures.iter().any(mirror_wants_login) => ImageError::Refused(message),
             _ => ImageError::Unreachable(message),
         }
@@ -165,11 +178,11 @@ fn content_digest(response: &Response) -> Option<String> {
     is_sha256(digest).then(|| digest.to_owned())
 }
 
-async fn fetch_document(connection: &Connection, request: &Request, digest: Option<&str>) -> Result<Vec<u8>, Failure> {
+async fn fetch_document(connection: &Connection, request: &Request, digest: Option<&str>) -> Result<Vec<u8>, RequestError> {
     let document = read_body(connection.send(request).await?, MAX_DOCUMENT_BYTES).await?;
     let found = digest_of(&document);
     match digest {
-        Some(wanted) if wanted != found => Err(Failure::protocol(format!("the content of {wanted} has digest {found}"))),
+        Some(wanted) if wanted != found => Err(RequestError::protocol(format!("the content of {wanted} has digest {found}"))),
         _ => Ok(document),
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::failure::Failure;
+use super::failure::RequestError;
 
 /// As in containerd.
 const MAX_ATTEMPTS: u32 = 5;
@@ -22,7 +22,7 @@ impl Attempts {
     ///
     /// # Errors
     /// The failure, if there is no next attempt.
-    pub async fn pause_after(&mut self, failure: Failure) -> Result<(), Failure> {
+    pub async fn pause_after(&mut self, failure: RequestError) -> Result<(), RequestError> {
         let pause = (FIRST_PAUSE * 2_u32.pow(self.failed)).max(failure.retry_after.unwrap_or_default());
         self.failed += 1;
         if !failure.is_transient() || pause > MAX_PAUSE {
@@ -46,7 +46,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn pauses_grow_and_respect_the_servers_wish() {
         let failure = |seconds: Option<u64>| {
-            let mut failure = Failure::interrupted(&"https://r.example".parse().unwrap(), "reset");
+            let mut failure = RequestError::interrupted(&"https://r.example".parse().unwrap(), "reset");
             failure.retry_after = seconds.map(Duration::from_secs);
             failure
         };

@@ -9,16 +9,37 @@ use std::{
 use rustls::{
     ClientConfig, SignatureScheme,
     client::{ResolvesClientCert, danger::ServerCertVerifier},
-    pki_types::{CertificateDer, pem::PemObject},
+    pki_types::{
+        CertificateDer,
+        pem::{self, PemObject},
+    },
     sign::CertifiedKey,
 };
 use trireme_transport::unverified_tls;
-use trireme_x509::{Roots, VerifyError, private_key, tls};
+use trireme_x509::{
+    Roots, VerifyError,
+    private_key::{self, KeyError},
+    tls,
+};
 
 use super::host::{ClientCertificate, TlsSettings};
 
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CertificateFileError {
+    #[error("failed to read {}: {cause}", .file.display())]
+    Read { file: PathBuf, cause: io::Error },
+    #[error("failed to read {}: {cause}", .file.display())]
+    InvalidPem { file: PathBuf, cause: pem::Error },
+    #[error("{} has no certificate in PEM format", .file.display())]
+    NoCertificate { file: PathBuf },
+    #[error("failed to use the key {}: {cause}", .file.display())]
+    ReadKey { file: PathBuf, cause: io::Error },
+    #[error("failed to use the key {}: {cause}", .file.display())]
+    InvalidKey { file: PathBuf, cause: KeyError },
+}
+
 /// `advice` tells the user where to put a CA.
-pub(super) fn client_config(settings: &TlsSettings, advice: String) -> Result<ClientConfig, String> {
+pub(super) fn client_config(settings: &TlsSettings, advice: String) -> Result<ClientConfig, CertificateFileError> {
     let configured = read_ca_certificates(&settings.ca_certificates)?;
     let verifier =
         if settings.skip_verify { unverified_tls::verifier() } else { verifier(Roots::of_machine, configured, advice) };
@@ -26,24 +47,24 @@ pub(super) fn client_config(settings: &TlsSettings, advice: String) -> Result<Cl
     Ok(tls::client(verifier).with_client_cert_resolver(Arc::new(keys)))
 }
 
-fn read_ca_certificates(files: &[PathBuf]) -> Result<Vec<CertificateDer<'static>>, String> {
+fn read_ca_certificates(files: &[PathBuf]) -> Result<Vec<CertificateDer<'static>>, CertificateFileError> {
     Ok(files.iter().map(|file| read_certificates(file)).collect::<Result<Vec<_>, _>>()?.concat())
 }
 
-fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let text = trireme_text::read_file(file).map_err(|error| format!("failed to read {}: {error}", file.display()))?;
+fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, CertificateFileError> {
+    let text = trireme_text::read_file(file).map_err(|cause| CertificateFileError::Read { file: file.to_owned(), cause })?;
     match CertificateDer::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>() {
-        Ok(certificates) if certificates.is_empty() => Err(format!("{} has no certificate in PEM format", file.display())),
+        Ok(certificates) if certificates.is_empty() => Err(CertificateFileError::NoCertificate { file: file.to_owned() }),
         Ok(certificates) => Ok(certificates),
-        Err(error) => Err(format!("failed to read {}: {error}", file.display())),
+        Err(cause) => Err(CertificateFileError::InvalidPem { file: file.to_owned(), cause }),
     }
 }
 
-fn read_client_certificate(files: &ClientCertificate) -> Result<Arc<CertifiedKey>, String> {
-    let unusable = |error: String| format!("failed to use the key {}: {error}", files.key.display());
+fn read_client_certificate(files: &ClientCertificate) -> Result<Arc<CertifiedKey>, CertificateFileError> {
     let chain = read_certificates(&files.certificate)?;
-    let key = trireme_text::read_file(&files.key).map_err(|error| unusable(error.to_string()))?;
-    let key = private_key::from_pem(&key).map_err(|error| unusable(error.to_string()))?;
+    let key =
+        trireme_text::read_file(&files.key).map_err(|cause| CertificateFileError::ReadKey { file: files.key.clone(), cause })?;
+    let key = private_key::from_pem(&key).map_err(|cause| CertificateFileError::InvalidKey { file: files.key.clone(), cause })?;
     Ok(Arc::new(CertifiedKey::new(chain, key)))
 }
 
@@ -54,18 +75,24 @@ impl ResolvesClientCert for ClientKeys {
     /// The first key that the server can use, preferably from a CA that it names.
     fn resolve(&self, ca_certificates: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         let usable = || self.0.iter().filter(|key| key.key.choose_scheme(schemes).is_some());
-        let has_name = |certificate: &CertificateDer<'_>, name: &[u8]| {
-            !name.is_empty() && certificate.windows(name.len()).any(|part| part == name)
-        };
-        let is_named = |key: &&Arc<CertifiedKey>| {
-            key.cert.iter().any(|certificate| ca_certificates.iter().any(|name| has_name(certificate, name)))
-        };
-        usable().find(is_named).or_else(|| usable().next()).cloned()
+        usable().find(|key| mentions_any(key, ca_certificates)).or_else(|| usable().next()).cloned()
     }
 
     fn has_certs(&self) -> bool {
         !self.0.is_empty()
     }
+}
+
+/// Whether a certificate of the key's chain contains one of these distinguished names.
+fn mentions_any(key: &CertifiedKey, names: &[&[u8]]) -> bool {
+    for certificate in &key.cert {
+        for name in names {
+            if !name.is_empty() && certificate.windows(name.len()).any(|part| part == *name) {
+                return true;
+            }
+        }
+    }
+    false
 }
 
 /// Trusts the CAs of the machine and the configured ones, and tells the user where to add a missing CA.

@@ -1,4 +1,4 @@
-//! Devices of plug-ins, and those of the Container Device Interface.
+//! Devices of plug-ins, and devices of the Container Device Interface.
 
 use std::fs;
 

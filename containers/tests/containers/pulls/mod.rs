@@ -91,7 +91,7 @@ impl Content {
         request.target.contains(&self.layer)
     }
 
-    /// What a good registry answers.
+    /// The response of a good registry.
     fn respond(&self, request: &Request) -> RegistryResponse {
         let name = request.target.split('?').next().unwrap().rsplit('/').next().unwrap();
         let digest = if name.starts_with("sha256:") { name } else { &self.tagged };

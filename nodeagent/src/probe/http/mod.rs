@@ -1,5 +1,5 @@
 //! The HTTP client of probes and hooks (`pkg/probe/http`). `request` writes what Go's client would send, and `response` reads
-//! what it would accept. They do not use hyper, which refuses some paths and answers that work with the kubelet.
+//! what it would accept. They do not use hyper, which refuses some paths and responses that work with the kubelet.
 
 mod request;
 mod response;
@@ -7,14 +7,20 @@ mod response;
 use std::{io, sync::Arc};
 
 use rustls::{AlertDescription, InvalidMessage};
-use rustls_pki_types::ServerName;
+use rustls_pki_types::{InvalidDnsNameError, ServerName};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio_rustls::TlsConnector;
 use trireme_transport::unverified_tls;
 
-pub use self::request::Request;
 use self::{request::Scheme, response::Response};
-use crate::{go_text, probe::tcp};
+pub use self::{
+    request::{Request, RequestError},
+    response::ResponseError,
+};
+use crate::{
+    go_text,
+    probe::tcp::{self, ConnectError},
+};
 
 /// Counts the first request too.
 const MAX_REQUESTS: usize = 10;
@@ -35,8 +41,26 @@ pub enum Cause {
     Timeout,
     #[error("stopped after {MAX_REQUESTS} redirects")]
     TooManyRedirects,
-    #[error("{0}")]
-    Other(String),
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error(transparent)]
+    Connect(#[from] ConnectError),
+    #[error(transparent)]
+    ServerName(#[from] InvalidDnsNameError),
+    #[error(
+        "tls: handshake failure ({0}); the server must offer TLS 1.3, or TLS 1.2 with ECDHE and AES-GCM or ChaCha20: \
+         CBC ciphers are not supported, and P-521 keys need TLS 1.3"
+    )]
+    IncompatibleTls(Box<rustls::Error>),
+    #[error("tls: {0}")]
+    Tls(Box<rustls::Error>),
+    /// The connection failed during the TLS handshake.
+    #[error("{}", go_text::system_error(.0))]
+    Handshake(io::Error),
+    #[error("write: {}", go_text::system_error(.0))]
+    Write(io::Error),
+    #[error(transparent)]
+    Response(#[from] ResponseError),
 }
 
 impl HttpError {
@@ -56,7 +80,7 @@ pub async fn get(first: &Request) -> Result<Response, HttpError> {
         let response = send(&request).await.map_err(|cause| HttpError::new(&request, cause))?;
         sent += 1;
         let Some(location) = response.redirect_location() else { return Ok(response) };
-        let redirected = request.redirected(location).map_err(|cause| HttpError::new(&request, Cause::Other(cause)))?;
+        let redirected = request.redirected(location).map_err(|cause| HttpError::new(&request, Cause::Request(cause)))?;
         let Some(next) = redirected else { return Ok(response) };
         if sent == MAX_REQUESTS {
             return Err(HttpError { url: location.to_owned(), cause: Cause::TooManyRedirects });
@@ -66,30 +90,26 @@ pub async fn get(first: &Request) -> Result<Response, HttpError> {
 }
 
 async fn send(request: &Request) -> Result<Response, Cause> {
-    let head = request.head().map_err(Cause::Other)?;
-    let stream = tcp::connect(&request.host, request.port).await.map_err(Cause::Other)?;
+    let head = request.head()?;
+    let stream = tcp::connect(&request.host, request.port).await?;
     match request.scheme {
         Scheme::Http => exchange(stream, &head).await,
         Scheme::Https => {
             let config = unverified_tls::client();
-            let name = match ServerName::try_from(request.host.clone()) {
-                Ok(name) => name,
-                Err(error) => return Err(Cause::Other(error.to_string())),
-            };
-            let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(|error| tls_failure(&error))?;
+            let name = ServerName::try_from(request.host.clone())?;
+            let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(tls_failure)?;
             exchange(stream, &head).await
         }
     }
 }
 
 async fn exchange(mut stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, head: &str) -> Result<Response, Cause> {
-    let failed = |error: io::Error| Cause::Other(format!("write: {}", go_text::system_error(&error)));
-    stream.write_all(head.as_bytes()).await.map_err(failed)?;
-    stream.flush().await.map_err(failed)?;
-    Response::read(Box::new(stream)).await.map_err(Cause::Other)
+    stream.write_all(head.as_bytes()).await.map_err(Cause::Write)?;
+    stream.flush().await.map_err(Cause::Write)?;
+    Ok(Response::read(Box::new(stream)).await?)
 }
 
-fn tls_failure(error: &io::Error) -> Cause {
+fn tls_failure(error: io::Error) -> Cause {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
         Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => Cause::NotTls,
         Some(
@@ -97,11 +117,8 @@ fn tls_failure(error: &io::Error) -> Cause {
             | rustls::Error::AlertReceived(
                 AlertDescription::HandshakeFailure | AlertDescription::InsufficientSecurity | AlertDescription::ProtocolVersion,
             )),
-        ) => Cause::Other(format!(
-            "tls: handshake failure ({refusal}); the server must offer TLS 1.3, or TLS 1.2 with ECDHE and AES-GCM or ChaCha20: \
-             CBC ciphers are not supported, and P-521 keys need TLS 1.3"
-        )),
-        Some(other) => Cause::Other(format!("tls: {other}")),
-        None => Cause::Other(go_text::system_error(error)),
+        ) => Cause::IncompatibleTls(Box::new(refusal.clone())),
+        Some(other) => Cause::Tls(Box::new(other.clone())),
+        None => Cause::Handshake(error),
     }
 }

@@ -28,6 +28,17 @@ const KEPT: &[u8] = b"-_.~$&+,/:;=@!'()*[]%";
 /// They come first, or describe a body that a GET request does not have.
 const SPECIAL_HEADERS: [&str; 5] = ["Host", "User-Agent", "Content-Length", "Transfer-Encoding", "Trailer"];
 
+/// Why a request cannot be built. The messages are those that Go's client gives the kubelet.
+#[derive(Debug, thiserror::Error)]
+pub enum RequestError {
+    #[error("failed to parse Location header {}: {cause}", quote(.location))]
+    InvalidLocation { location: String, cause: url::ParseError },
+    #[error("unsupported protocol scheme {}", quote(.scheme))]
+    UnsupportedScheme { scheme: String },
+    #[error("net/http: invalid header field value for {}", quote(.name))]
+    InvalidHeader { name: String },
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scheme {
     Http,
@@ -87,8 +98,8 @@ impl Request {
     }
 
     /// The request that follows a redirect. `None` if it leads to another host.
-    pub(super) fn redirected(&self, location: &str) -> Result<Option<Self>, String> {
-        let invalid = |error: url::ParseError| format!("failed to parse Location header {}: {error}", quote(location));
+    pub(super) fn redirected(&self, location: &str) -> Result<Option<Self>, RequestError> {
+        let invalid = |cause| RequestError::InvalidLocation { location: location.to_owned(), cause };
         let own = Url::parse(&self.url()).map_err(invalid)?;
         let next = own.join(location).map_err(invalid)?;
         if next.host() != own.host() {
@@ -97,7 +108,7 @@ impl Request {
         let (scheme, default_port) = match next.scheme() {
             "http" => (Scheme::Http, 80),
             "https" => (Scheme::Https, 443),
-            other => return Err(format!("unsupported protocol scheme {}", quote(other))),
+            other => return Err(RequestError::UnsupportedScheme { scheme: other.to_owned() }),
         };
         let mut request = Self {
             scheme,
@@ -115,10 +126,11 @@ impl Request {
     }
 
     /// The request line and the headers. Fails if a header's value would end its line.
-    pub(super) fn head(&self) -> Result<String, String> {
-        let is_invalid = |value: &str| value.chars().any(|character| character.is_ascii_control() && character != '\t');
-        if let Some((name, _)) = self.headers.iter().find(|(name, value)| is_invalid(name) || is_invalid(value)) {
-            return Err(format!("net/http: invalid header field value for {}", quote(name)));
+    pub(super) fn head(&self) -> Result<String, RequestError> {
+        if let Some((name, _)) =
+            self.headers.iter().find(|(name, value)| has_control_character(name) || has_control_character(value))
+        {
+            return Err(RequestError::InvalidHeader { name: name.clone() });
         }
         let host = self.header("Host").filter(|host| !host.is_empty()).unwrap_or(&self.authority);
         let mut lines = vec![("Host", host)];
@@ -150,6 +162,10 @@ impl Request {
     }
 }
 
+fn has_control_character(text: &str) -> bool {
+    text.chars().any(|character| character.is_ascii_control() && character != '\t')
+}
+
 /// `x-api-key` becomes `X-Api-Key`.
 fn canonical(name: &str) -> String {
     let mut canonical = String::new();
@@ -179,9 +195,9 @@ fn target(text: &str) -> String {
 
 fn without_authority(path: &str) -> &str {
     let rest = ["http://", "https://", "//"].iter().find_map(|start| path.strip_prefix(start));
-    match rest.filter(|_| !path.starts_with("///")) {
-        Some(rest) => &rest[rest.find('/').unwrap_or(rest.len())..],
-        None => path,
+    match rest {
+        Some(rest) if !path.starts_with("///") => &rest[rest.find('/').unwrap_or(rest.len())..],
+        _ => path,
     }
 }
 
@@ -239,7 +255,7 @@ mod tests {
         for (headers, expected) in cases {
             assert_eq!(with_headers(headers).head().unwrap().replace("\r\n", "|"), format!("GET / HTTP/1.1|{expected}||"));
         }
-        let refused = with_headers(&[("X-A", "1\r\nX-B: 2")]).head().unwrap_err();
+        let refused = with_headers(&[("X-A", "1\r\nX-B: 2")]).head().unwrap_err().to_string();
         assert_eq!(refused, "net/http: invalid header field value for \"X-A\"");
     }
 

@@ -15,6 +15,32 @@ const MAX_CHUNK_LINE_BYTES: usize = 4096;
 
 type Stream = BufReader<Box<dyn AsyncRead + Unpin + Send>>;
 
+/// Why a response cannot be read. The messages are those that Go's client gives the kubelet.
+#[derive(Debug, thiserror::Error)]
+pub enum ResponseError {
+    /// The server closed the connection without sending anything.
+    #[error("EOF")]
+    Closed,
+    #[error("unexpected EOF")]
+    Truncated,
+    #[error("read: {}", system_error(.0))]
+    Read(io::Error),
+    #[error("net/http: server response headers exceeded {MAX_HEAD_BYTES} bytes")]
+    HeadTooLarge,
+    #[error("net/http: HTTP/1.x transport connection broken: {0}")]
+    InvalidHead(InvalidHead),
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidHead {
+    #[error("malformed HTTP response {}", quote(.first_line))]
+    Malformed { first_line: String },
+    #[error("unsupported transfer encoding: {}", quote(.coding))]
+    TransferEncoding { coding: String },
+    #[error("bad Content-Length {}", quote(.length))]
+    ContentLength { length: String },
+}
+
 /// A response whose body has not been read yet.
 pub struct Response {
     pub status: u16,
@@ -32,19 +58,19 @@ enum Framing {
 }
 
 impl Response {
-    pub(super) async fn read(stream: Box<dyn AsyncRead + Unpin + Send>) -> Result<Self, String> {
+    pub(super) async fn read(stream: Box<dyn AsyncRead + Unpin + Send>) -> Result<Self, ResponseError> {
         let mut response = Self { status: 0, location: None, framing: Framing::UntilClose, stream: BufReader::new(stream) };
         let mut left_bytes = MAX_HEAD_BYTES;
         loop {
             let head = read_head(&mut response.stream, &mut left_bytes).await?;
-            response.parse(&head).map_err(|cause| format!("net/http: HTTP/1.x transport connection broken: {cause}"))?;
+            response.parse(&head).map_err(ResponseError::InvalidHead)?;
             if !matches!(response.status, 100 | 102..200) {
                 return Ok(response);
             }
         }
     }
 
-    fn parse(&mut self, head: &[u8]) -> Result<(), String> {
+    fn parse(&mut self, head: &[u8]) -> Result<(), InvalidHead> {
         let mut headers = vec![httparse::EMPTY_HEADER; head.split(|byte| *byte == b'\n').count()];
         let mut parsed = httparse::Response::new(&mut headers);
         let result = httparse::ParserConfig::default()
@@ -55,7 +81,7 @@ impl Response {
             .parse_response(&mut parsed, head);
         let (Ok(httparse::Status::Complete(_)), Some(status)) = (result, parsed.code) else {
             let first_line: String = String::from_utf8_lossy(head).lines().take(1).flat_map(str::chars).take(100).collect();
-            return Err(format!("malformed HTTP response {}", quote(&first_line)));
+            return Err(InvalidHead::Malformed { first_line });
         };
         let header = |name: &str| {
             let found = parsed.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name));
@@ -66,10 +92,8 @@ impl Response {
         self.framing = match (header("Transfer-Encoding"), header("Content-Length")) {
             _ if matches!(status, ..200 | 204 | 304) => Framing::Length(0),
             (Some(coding), _) if coding.eq_ignore_ascii_case("chunked") => Framing::Chunked,
-            (Some(coding), _) => return Err(format!("unsupported transfer encoding: {}", quote(&coding))),
-            (None, Some(length)) => {
-                Framing::Length(length.parse().map_err(|_| format!("bad Content-Length {}", quote(&length)))?)
-            }
+            (Some(coding), _) => return Err(InvalidHead::TransferEncoding { coding }),
+            (None, Some(length)) => Framing::Length(length.parse().map_err(|_| InvalidHead::ContentLength { length })?),
             (None, None) => Framing::UntilClose,
         };
         Ok(())
@@ -83,7 +107,7 @@ impl Response {
     ///
     /// # Errors
     /// If the body breaks off before that.
-    pub async fn body(mut self) -> Result<String, String> {
+    pub async fn body(mut self) -> Result<String, ResponseError> {
         let mut body = Vec::new();
         let result = match self.framing {
             Framing::Length(length) => self.append(&mut body, length).await,
@@ -94,7 +118,7 @@ impl Response {
                 other => other.map(drop),
             },
         };
-        result.map_err(|error| read_failure(&error))?;
+        result.map_err(read_failure)?;
         Ok(String::from_utf8_lossy(&body).into_owned())
     }
 
@@ -126,18 +150,16 @@ impl Response {
 
 /// Reads up to the empty line after the headers. Stops after a first line that is not HTTP, as its server may wait for more
 /// input.
-async fn read_head(stream: &mut Stream, left_bytes: &mut usize) -> Result<Vec<u8>, String> {
+async fn read_head(stream: &mut Stream, left_bytes: &mut usize) -> Result<Vec<u8>, ResponseError> {
     let mut head = Vec::new();
     loop {
         let start = head.len();
         match (&mut *stream).take(*left_bytes as u64).read_until(b'\n', &mut head).await {
-            Ok(0) if *left_bytes == 0 => {
-                return Err(format!("net/http: server response headers exceeded {MAX_HEAD_BYTES} bytes"));
-            }
-            Ok(0) if head.is_empty() => return Err("EOF".to_owned()),
-            Ok(0) => return Err("unexpected EOF".to_owned()),
+            Ok(0) if *left_bytes == 0 => return Err(ResponseError::HeadTooLarge),
+            Ok(0) if head.is_empty() => return Err(ResponseError::Closed),
+            Ok(0) => return Err(ResponseError::Truncated),
             Ok(count) => *left_bytes -= count,
-            Err(error) => return Err(read_failure(&error)),
+            Err(error) => return Err(read_failure(error)),
         }
         if matches!(&head[start..], b"\r\n" | b"\n") || !head.starts_with(b"HTTP/") {
             return Ok(head);
@@ -145,9 +167,9 @@ async fn read_head(stream: &mut Stream, left_bytes: &mut usize) -> Result<Vec<u8
     }
 }
 
-fn read_failure(error: &io::Error) -> String {
+fn read_failure(error: io::Error) -> ResponseError {
     match error.kind() {
-        io::ErrorKind::UnexpectedEof => "unexpected EOF".to_owned(),
-        _ => format!("read: {}", system_error(error)),
+        io::ErrorKind::UnexpectedEof => ResponseError::Truncated,
+        _ => ResponseError::Read(error),
     }
 }

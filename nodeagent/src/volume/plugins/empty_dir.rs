@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, io};
 use k8s_openapi::api::core::v1::Pod;
 
 use crate::{
-    pod::model::{all_slots, spec, to_units},
+    pod::model::{all_containers, spec, to_units},
     volume::{
         ownership::Access,
         plugin::{Source, VolumeContext, VolumePlugin},
@@ -53,27 +53,34 @@ enum Storage {
     HugePages { page_bytes: i64 },
 }
 
-fn storage(medium: &str, pod: &Pod) -> Result<Storage, String> {
+#[derive(Debug, thiserror::Error)]
+enum MediumError {
+    #[error("unknown storage medium {medium:?}")]
+    Unknown { medium: String },
+    #[error("medium: {HUGE_PAGES} can't be used if container requests multiple huge page sizes")]
+    AmbiguousPageSize,
+    #[error("medium {medium}: hugePages storage requested, but there is no resource request for huge pages")]
+    HugePagesNotRequested { medium: String },
+}
+
+fn storage(medium: &str, pod: &Pod) -> Result<Storage, MediumError> {
     let mut sizes = requested_page_sizes(pod);
     match (medium, medium.strip_prefix("HugePages-")) {
         ("", _) => return Ok(Storage::Disk),
         ("Memory", _) => return Ok(Storage::Memory),
-        (HUGE_PAGES, _) if sizes.len() > 1 => {
-            return Err(format!("medium: {medium} can't be used if container requests multiple huge page sizes"));
-        }
+        (HUGE_PAGES, _) if sizes.len() > 1 => return Err(MediumError::AmbiguousPageSize),
         (HUGE_PAGES, _) => {}
         (_, Some(size)) => sizes.retain(|requested| Some(*requested) == to_units(size)),
-        _ => return Err(format!("unknown storage medium {medium:?}")),
+        _ => return Err(MediumError::Unknown { medium: medium.to_owned() }),
     }
-    let not_requested =
-        || format!("medium {medium}: hugePages storage requested, but there is no resource request for huge pages");
-    Ok(Storage::HugePages { page_bytes: sizes.pop_first().ok_or_else(not_requested)? })
+    let page_bytes = sizes.pop_first().ok_or_else(|| MediumError::HugePagesNotRequested { medium: medium.to_owned() })?;
+    Ok(Storage::HugePages { page_bytes })
 }
 
 fn requested_page_sizes(pod: &Pod) -> BTreeSet<i64> {
     let spec = spec(pod);
-    let slots = all_slots(pod);
-    let resources = slots.iter().filter_map(|slot| slot.container.resources.as_ref()).chain(&spec.resources);
+    let all_declared = all_containers(pod);
+    let resources = all_declared.iter().filter_map(|declared| declared.container.resources.as_ref()).chain(&spec.resources);
     let names = resources.flat_map(|resources| [&resources.requests, &resources.limits]).flatten().flat_map(|list| list.keys());
     names.filter_map(|name| to_units(name.strip_prefix("hugepages-")?)).collect()
 }
@@ -101,7 +108,7 @@ mod tests {
             let requests: Map<_, _> = requested.iter().map(|size| (format!("hugepages-{size}"), json!("2Gi"))).collect();
             let pod = pod(json!({ "containers": [{ "name": "c", "resources": { "requests": requests } }] }));
             match (storage(medium, &pod), expected) {
-                (Err(message), Err(end)) => assert!(message.ends_with(end), "{message}"),
+                (Err(error), Err(end)) => assert!(error.to_string().ends_with(end), "{error}"),
                 (found, expected) => assert_eq!(found.ok(), expected.ok(), "{medium}"),
             }
         }

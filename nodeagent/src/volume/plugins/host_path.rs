@@ -3,7 +3,7 @@
 use std::{
     fs, io,
     os::unix::fs::{FileTypeExt, PermissionsExt},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use k8s_openapi::api::core::v1::HostPathVolumeSource;
@@ -54,37 +54,45 @@ impl VolumePlugin for HostPath {
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+enum HostPathError {
+    #[error("{kind} is an invalid volume type")]
+    InvalidType { kind: String },
+    #[error("hostPath type check failed: {} is not a {expected}", .path.display())]
+    TypeMismatch { path: PathBuf, expected: &'static str },
+    #[error("hostPath {}: {cause}", .path.display())]
+    Create { path: PathBuf, cause: io::Error },
+}
+
 /// Creates or checks the path as the volume's type says.
-fn prepare(path: &Path, kind: &str) -> Result<(), String> {
-    let failed = |error: io::Error| format!("hostPath {}: {error}", path.display());
+fn prepare(path: &Path, kind: &str) -> Result<(), HostPathError> {
+    let failed = |cause| HostPathError::Create { path: path.to_owned(), cause };
     let found = fs::metadata(path).ok().map(|metadata| metadata.file_type());
-    let check = |fits: bool, what: &str| {
-        if fits { Ok(()) } else { Err(format!("hostPath type check failed: {} is not a {what}", path.display())) }
-    };
-    match kind {
+    let (has_expected_type, expected) = match kind {
         // Without a type nothing is checked, but a missing directory is created, as in the container runtimes.
-        "" if found.is_some() => Ok(()),
+        "" if found.is_some() => return Ok(()),
         "" | "DirectoryOrCreate" => {
             if found.is_none() {
                 fs::create_dir_all(path).map_err(failed)?;
                 fs::set_permissions(path, fs::Permissions::from_mode(0o755)).map_err(failed)?;
             }
-            check(path.is_dir(), "directory")
+            (path.is_dir(), "directory")
         }
         "FileOrCreate" => {
             if found.is_none() {
                 fs::File::create(path).map_err(failed)?;
                 fs::set_permissions(path, fs::Permissions::from_mode(0o644)).map_err(failed)?;
             }
-            check(path.is_file(), "file")
+            (path.is_file(), "file")
         }
-        "Directory" => check(found.is_some_and(|kind| kind.is_dir()), "directory"),
-        "File" => check(found.is_some_and(|kind| kind.is_file()), "file"),
-        "Socket" => check(found.is_some_and(|kind| kind.is_socket()), "socket file"),
-        "CharDevice" => check(found.is_some_and(|kind| kind.is_char_device()), "character device"),
-        "BlockDevice" => check(found.is_some_and(|kind| kind.is_block_device()), "block device"),
-        other => Err(format!("{other} is an invalid volume type")),
-    }
+        "Directory" => (found.is_some_and(|kind| kind.is_dir()), "directory"),
+        "File" => (found.is_some_and(|kind| kind.is_file()), "file"),
+        "Socket" => (found.is_some_and(|kind| kind.is_socket()), "socket file"),
+        "CharDevice" => (found.is_some_and(|kind| kind.is_char_device()), "character device"),
+        "BlockDevice" => (found.is_some_and(|kind| kind.is_block_device()), "block device"),
+        other => return Err(HostPathError::InvalidType { kind: other.to_owned() }),
+    };
+    if has_expected_type { Ok(()) } else { Err(HostPathError::TypeMismatch { path: path.to_owned(), expected }) }
 }
 
 #[cfg(test)]
@@ -110,7 +118,7 @@ mod tests {
             ("absent", "Socket", "is not a socket file"),
             ("absent", "Nonsense", "Nonsense is an invalid volume type"),
         ] {
-            let error = prepare(&path(name), kind).unwrap_err();
+            let error = prepare(&path(name), kind).unwrap_err().to_string();
             assert!(error.ends_with(message), "{error}");
         }
     }

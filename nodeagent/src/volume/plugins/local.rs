@@ -63,7 +63,9 @@ impl VolumePlugin for Local {
             }
         }
         // As in the kubelet, files do not change their group while another pod uses them.
-        if let Some(group) = context.fs_group().filter(|_| !record.is_ready && !read_only)
+        if !record.is_ready
+            && !read_only
+            && let Some(group) = context.fs_group()
             && !VolumeRecord::any_of_volume(context.data_dir, &claim.volume_name, |_, other| is_writable(other))?
         {
             group.allow_writing(target)?;

@@ -46,8 +46,12 @@ impl VolumePlugin for Projected {
         nested::create_dirs(context.downward.pod, &source.volume.name, path, &files)?;
         for file in files.values_mut() {
             // With the final mode, a file that has not changed is not written again.
-            file.mode |= if fs_group.is_some() { 0o440 } else { 0 };
-            file.owner = file.owner.filter(|_| context.is_real());
+            if fs_group.is_some() {
+                file.mode |= 0o440;
+            }
+            if !context.is_real() {
+                file.owner = None;
+            }
         }
         let set_group = |dir: &Path| fs_group.map_or(Ok(()), |group| group.allow_reading(dir));
         atomic::write(path, &files, context.now, set_group).map(drop)

@@ -60,8 +60,13 @@ impl RemotePlugin for FibreChannel {
             if adapters.is_empty() {
                 return Err(DriverError::Refused("no fc disk found: the node has no Fibre Channel adapter".to_owned()));
             }
-            let scan = |adapter: &String| fs::write(sysfs.join("class/scsi_host").join(adapter).join("scan"), "- - -");
-            on_own_thread(move || adapters.iter().try_for_each(scan)).await?;
+            on_own_thread(move || {
+                for adapter in &adapters {
+                    fs::write(sysfs.join("class/scsi_host").join(adapter).join("scan"), "- - -")?;
+                }
+                Ok(())
+            })
+            .await?;
         }
         let device = scsi::wait_for_device(|| disks(sysfs, source)).await;
         let device =

@@ -1,5 +1,5 @@
 //! `flexVolume`: a program on the node mounts the volume. It gets a command and JSON as arguments, and prints JSON. The commands
-//! are those of `pkg/volume/flexvolume`. The node also gives those for attaching, which Kubernetes leaves to its controller.
+//! come from `pkg/volume/flexvolume`. The node also gives the commands for attaching, which Kubernetes leaves to its controller.
 
 use std::{
     collections::BTreeMap,

@@ -1,4 +1,4 @@
-//! A remote volume of a pod, together with its plug-in and its place.
+//! A remote volume of a pod, together with its plug-in and its location.
 
 use std::{io, sync::Arc};
 
@@ -20,7 +20,7 @@ use crate::{
 pub struct Located {
     pub plugin: Arc<dyn RemotePlugin>,
     pub volume: PodVolume,
-    pub place: VolumeLocation,
+    pub location: VolumeLocation,
 }
 
 impl Located {
@@ -30,7 +30,7 @@ impl Located {
 
     pub fn record(&self, is_ready: bool) -> VolumeRecord {
         let PodVolume { name, claim, remote, read_only, format, .. } = self.volume.clone();
-        let location = Location { path: self.place.path.clone(), read_only, medium: Some(Medium::Persistent) };
+        let location = Location { path: self.location.path.clone(), read_only, medium: Some(Medium::Persistent) };
         VolumeRecord { format, name, plugin: self.plugin.name().to_owned(), location, claim, is_ready, remote: Some(remote) }
     }
 
@@ -46,7 +46,7 @@ impl Located {
 
     pub async fn map_device(&self) -> io::Result<()> {
         let Some(map) = self.device_map() else { return Ok(()) };
-        let device = self.place.path.clone();
+        let device = self.location.path.clone();
         on_own_thread(move || map.create(&device)).await
     }
 

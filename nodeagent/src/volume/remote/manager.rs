@@ -35,6 +35,7 @@ use crate::{
     },
     pod::model,
     volume::{
+        claim::ClaimError,
         names_in,
         ownership::FsGroup,
         plugin::is_read_only_claim,
@@ -88,10 +89,10 @@ impl RemoteVolumes {
             for record in VolumeRecord::of_pod(&host.data_dir, &uid)? {
                 let Some(located) = volumes.locate_record(&uid, &record) else { continue };
                 let mut users = volumes.users.lock();
-                let user = users.add(&located.key(), &located.place.unique_name);
+                let user = users.add(&located.key(), &located.location.unique_name);
                 user.progress = located.volume.remote.progress;
                 user.format = record.format;
-                user.is_ready = record.is_ready && is_mount_point(&located.place.path).unwrap_or(false);
+                user.is_ready = record.is_ready && is_mount_point(&located.location.path).unwrap_or(false);
                 user.is_inherited = user.is_ready;
                 if located.volume.remote.is_attached {
                     users.mark_in_use(&located.key());
@@ -114,7 +115,7 @@ impl RemoteVolumes {
     pub async fn set_up_all(
         self: &Arc<Self>,
         pod: &Arc<Pod>,
-        claims: &BTreeMap<String, Result<ClaimedVolume, String>>,
+        claims: &BTreeMap<String, Result<ClaimedVolume, ClaimError>>,
     ) -> BTreeMap<String, Result<VolumeRecord, DriverError>> {
         let mut results = BTreeMap::new();
         let mut mounts: BTreeMap<PathBuf, Vec<Located>> = BTreeMap::new();
@@ -130,7 +131,7 @@ impl RemoteVolumes {
                 _ if !model::uses_volume(pod, &volume.name) => DriverError::Refused("no container uses it".to_owned()),
                 Err(error) => error,
                 Ok(located) => {
-                    mounts.entry(located.place.path.clone()).or_default().push(located);
+                    mounts.entry(located.location.path.clone()).or_default().push(located);
                     continue;
                 }
             };
@@ -148,7 +149,7 @@ impl RemoteVolumes {
         names: Vec<Located>,
     ) -> Vec<(String, Result<VolumeRecord, DriverError>)> {
         let Some(mounted) = names.iter().min_by_key(|located| located.volume.read_only).cloned() else { return Vec::new() };
-        let result = if names.iter().all(|located| located.place == mounted.place) {
+        let result = if names.iter().all(|located| located.location == mounted.location) {
             self.set_up(pod, mounted).await
         } else {
             // A volume's directory has the name of its PersistentVolume, or else its name in the pod.
@@ -161,20 +162,20 @@ impl RemoteVolumes {
 
     async fn set_up(self: &Arc<Self>, pod: &Arc<Pod>, mut located: Located) -> Result<(), DriverError> {
         let key = located.key();
-        let known = self.users.lock().add(&key, &located.place.unique_name).clone();
+        let known = self.users.lock().add(&key, &located.location.unique_name).clone();
         if known.is_ready {
             return Ok(());
         }
-        if known.unique_name != located.place.unique_name {
+        if known.unique_name != located.location.unique_name {
             // The claim is now bound to another volume.
             self.tear_down(key.clone()).await?;
-            self.users.lock().add(&key, &located.place.unique_name).format = located.volume.format;
+            self.users.lock().add(&key, &located.location.unique_name).format = located.volume.format;
         }
         located.volume.remote.is_attached = located.plugin.needs_attaching(&located.volume).await?;
         if located.volume.remote.is_attached && timeout(ATTACH_WAIT, self.until_attached(&located)).await.is_err() {
             return Err(located.plugin.attach_failure(&located.volume).await);
         }
-        let lock = self.locks.lock(&located.place.unique_name).await;
+        let lock = self.locks.lock(&located.location.unique_name).await;
         let volumes = Arc::clone(self);
         let pod = Arc::clone(pod);
         let mounting = async move {
@@ -190,7 +191,7 @@ impl RemoteVolumes {
         let version = self.users.lock().mark_in_use(&located.key());
         self.host.status_changed.notify_one();
         drop(self.reported.subscribe().wait_for(|reported| *reported >= version).await);
-        let name = &located.place.unique_name;
+        let name = &located.location.unique_name;
         let mut node = self.host.node.clone();
         drop(node.wait_for(|node| node.as_ref().is_some_and(|node| node.attached_volumes.contains(name))).await);
     }
@@ -199,27 +200,27 @@ impl RemoteVolumes {
     async fn mount(&self, pod: &Pod, mut located: Located) -> Result<(), DriverError> {
         let key = located.key();
         let before = self.change_user(&key, |user| user.progress).unwrap_or(Progress::None);
-        let Located { plugin, volume, place } = located.clone();
+        let Located { plugin, volume, location } = located.clone();
         let is_real = self.host.runtime_kind == RuntimeKind::Real;
         if !is_real && volume.spec().csi.is_none() {
-            return Ok(std::fs::create_dir_all(&place.path)?);
+            return Ok(std::fs::create_dir_all(&location.path)?);
         }
         self.save(&mut located, before.max(Progress::Staged), false).await?;
         if let Err(error) = self.stage_once(pod, &located).await {
             return self.fail(&mut located, before, error).await;
         }
         self.save(&mut located, Progress::Published, false).await?;
-        let ownership = match plugin.publish(&volume, &place.path, pod).await {
+        let ownership = match plugin.publish(&volume, &location.path, pod).await {
             Ok(ownership) => ownership,
             Err(error) => return self.fail(&mut located, before.max(Progress::Staged), error).await,
         };
         located.map_device().await?;
         let changes_owner = ownership == Ownership::Change && is_real && !volume.read_only && !volume.is_raw_block();
-        if let Some(group) = FsGroup::of(pod).filter(|_| changes_owner) {
-            let path = place.path.clone();
+        if changes_owner && let Some(group) = FsGroup::of(pod) {
+            let path = location.path.clone();
             on_own_thread(move || group.allow_writing(&path)).await?;
         }
-        plugin.expand(&volume, &place.path, pod).await?;
+        plugin.expand(&volume, &location.path, pod).await?;
         self.save(&mut located, Progress::Published, true).await
     }
 
@@ -281,34 +282,34 @@ impl RemoteVolumes {
         }
         let _lock = self.locks.lock(&user.unique_name).await;
         let Some(located) = self.ready_volume(key) else { return Ok(()) };
-        let Located { plugin, volume, place } = &located;
+        let Located { plugin, volume, location } = &located;
         let republished = if user.is_inherited {
             self.repeat_steps(pod, &located).await
         } else {
-            plugin.republish(volume, &place.path, pod).await
+            plugin.republish(volume, &location.path, pod).await
         };
-        plugin.expand(volume, &place.path, pod).await.and(republished)
+        plugin.expand(volume, &location.path, pod).await.and(republished)
     }
 
     /// A restarted kubelet does this too, which lets a driver replace a mount whose FUSE server has died. The pod's containers do
     /// not wait for it.
     async fn repeat_steps(&self, pod: &Pod, located: &Located) -> Result<(), DriverError> {
         self.stage_once(pod, located).await?;
-        located.plugin.publish(&located.volume, &located.place.path, pod).await?;
+        located.plugin.publish(&located.volume, &located.location.path, pod).await?;
         located.map_device().await?;
         self.change_user(&located.key(), |user| user.is_inherited = false);
         Ok(())
     }
 
-    /// The usage of a pod's volumes. A volume that does not answer is asked again only after it has.
+    /// The usage of a pod's volumes. A volume that does not respond is asked again only after it has.
     pub async fn measure(self: &Arc<Self>, uid: &str) -> Vec<VolumeUsage> {
         let keys = self.users.lock().of_pod(uid);
         let start = |key: UserKey| {
-            let Located { plugin, volume, place } = self.ready_volume(&key)?;
+            let Located { plugin, volume, location } = self.ready_volume(&key)?;
             self.change_user(&key, |user| std::mem::replace(&mut user.is_measuring, true)).filter(|was| !was)?;
             let volumes = Arc::clone(self);
             let measuring = self.host.run_to_the_end(async move {
-                let whole = plugin.measure(&volume, &place.path).await;
+                let whole = plugin.measure(&volume, &location.path).await;
                 volumes.change_user(&key, |user| user.is_measuring = false);
                 Ok(whole.map(|whole| VolumeUsage::of_file_system(&volume.name, volume.claim.as_ref(), Medium::Persistent, whole)))
             });
@@ -344,11 +345,11 @@ impl RemoteVolumes {
         let record = VolumeRecord::load(&self.host.data_dir, &key.0, &key.1)?;
         if let Some(mut located) = record.and_then(|record| self.locate_record(&key.0, &record)) {
             // A driver may have mounted the volume although it has reported a final error.
-            if located.volume.remote.progress == Progress::Published || is_mount_point(&located.place.path)? {
+            if located.volume.remote.progress == Progress::Published || is_mount_point(&located.location.path)? {
                 // A volume that is half unpublished must not count as ready, also for the next process.
                 self.save(&mut located, Progress::Published, false).await?;
                 located.unmap_device().await?;
-                located.plugin.unpublish(&located.volume, &located.place.path).await?;
+                located.plugin.unpublish(&located.volume, &located.location.path).await?;
                 self.save(&mut located, Progress::Staged, false).await?;
             }
             let is_last = !self.users.lock().any_other(&key, |other| other.progress != Progress::None);
@@ -376,10 +377,14 @@ impl RemoteVolumes {
         &self,
         pod: &Pod,
         volume: &Volume,
-        claim: Option<&Result<ClaimedVolume, String>>,
+        claim: Option<&Result<ClaimedVolume, ClaimError>>,
     ) -> Option<Result<Located, DriverError>> {
         let uid = model::uid(pod);
-        let claim = claim.cloned().transpose().ok()?;
+        let claim = match claim {
+            Some(Ok(claim)) => Some(claim.clone()),
+            Some(Err(_)) => return None,
+            None => None,
+        };
         let remote = match &claim {
             Some(claim) => source::of_claim(&claim.spec)?,
             None => match source::of_pod(volume, &pod.namespace().unwrap_or_default(), uid)? {
@@ -407,7 +412,7 @@ impl RemoteVolumes {
     }
 
     fn locate(&self, volume: PodVolume) -> Option<Located> {
-        let (plugin, place) = self.plugins.iter().find_map(|plugin| Some((Arc::clone(plugin), plugin.locate(&volume)?)))?;
-        Some(Located { plugin, volume, place })
+        let (plugin, location) = self.plugins.iter().find_map(|plugin| Some((Arc::clone(plugin), plugin.locate(&volume)?)))?;
+        Some(Located { plugin, volume, location })
     }
 }

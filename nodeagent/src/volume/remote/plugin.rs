@@ -83,7 +83,10 @@ pub trait RemotePlugin: Send + Sync {
 
     /// May never end.
     async fn measure(&self, volume: &PodVolume, path: &Path) -> Option<FileSystem> {
-        let path = Some(path.to_owned()).filter(|_| !volume.is_raw_block())?;
+        if volume.is_raw_block() {
+            return None;
+        }
+        let path = path.to_owned();
         on_own_thread(move || file_system(&path)).await.ok()
     }
 }

@@ -66,7 +66,7 @@ pub async fn wait_for_device(find_disks: impl Fn() -> Vec<String>) -> Option<Pat
     loop {
         let disks = find_disks();
         let is_late = Instant::now() >= deadline;
-        let single = disks.first().filter(|_| disks.len() == 1 || is_late).cloned();
+        let single = if disks.len() == 1 || is_late { disks.first().cloned() } else { None };
         let device = multipath_device(Path::new(SYSFS), &disks).or(single).map(|name| Path::new("/dev").join(name));
         match device.filter(|device| device.exists()) {
             None if !is_late => sleep(DEVICE_POLL_INTERVAL).await,
@@ -132,15 +132,23 @@ pub async fn unstage(staging: &Path, disks: Vec<String>) -> Result<(), DriverErr
             umount(&target)?;
         }
         mount_point::remove(&target)?;
-        devices.iter().try_for_each(|device| flush(&Path::new("/dev").join(device)))
+        for device in &devices {
+            flush(&Path::new("/dev").join(device))?;
+        }
+        Ok(())
     })
     .await?;
     if let Some(device) = multipath {
         let program = Program { path: OsStr::new("multipath"), remedy: "install multipath-tools on the node" };
         program.succeed(&["-f", &attribute(&sysfs.join("block").join(device).join("dm/name"))], &[]).await?;
     }
-    let delete = |disk: &String| fs::write(sysfs.join("block").join(disk).join("device/delete"), "1");
-    on_own_thread(move || disks.iter().try_for_each(delete)).await?;
+    on_own_thread(move || {
+        for disk in &disks {
+            fs::write(sysfs.join("block").join(disk).join("device/delete"), "1")?;
+        }
+        Ok(())
+    })
+    .await?;
     Ok(())
 }
 

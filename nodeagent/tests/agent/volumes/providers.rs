@@ -6,7 +6,10 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use trireme_containers::image::ImageReference;
 use trireme_controlloop::testing::FakeApi;
-use trireme_nodeagent::registry::{login::Owner, provider::CredentialProvider};
+use trireme_nodeagent::registry::{
+    login::Owner,
+    provider::{CredentialProvider, ProviderConfigError},
+};
 
 const VERSION: &str = "credentialprovider.kubelet.k8s.io/v1";
 
@@ -16,7 +19,7 @@ fn merged(mut base: Value, fields: &Value) -> Value {
 }
 
 /// A provider that appends its requests to the file `requests`. The arguments override fields of its configuration and response.
-pub fn provider(dir: &Path, config: &Value, response: &Value) -> Result<Vec<CredentialProvider>, String> {
+pub fn provider(dir: &Path, config: &Value, response: &Value) -> Result<Vec<CredentialProvider>, ProviderConfigError> {
     let auth = json!({ "*.example": { "username": "u", "password": "p" } });
     let usual = json!({ "apiVersion": VERSION, "kind": "CredentialProviderResponse", "cacheKeyType": "Image", "auth": auth });
     let provider = json!({
@@ -94,7 +97,7 @@ fn a_wrong_configuration_is_refused() {
         (json!({ "apiVersion": "v1" }), "not supported"),
         (json!({ "tokenAtributes": {} }), "unknown field"),
     ] {
-        let error = provider(tempfile::tempdir().unwrap().path(), &config, &json!({})).err().unwrap();
+        let error = provider(tempfile::tempdir().unwrap().path(), &config, &json!({})).err().unwrap().to_string();
         assert!(error.contains(expected), "{error}");
     }
 }

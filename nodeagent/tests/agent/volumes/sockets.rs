@@ -21,7 +21,7 @@ fn frame(kind: u8, flags: u8, stream: u8, payload: &[u8]) -> Vec<u8> {
     [&length[1..], &[kind, flags, 0, 0, 0, stream], payload].concat()
 }
 
-/// Whether the response has a message, which only that of a successful call has. Rust's clients cannot send such a request.
+/// Whether the response has a message, which it has only after a successful call. Rust's clients cannot send such a request.
 async fn succeeds(socket: &Path, authority: &str, method: &str, message: &[u8]) -> bool {
     let fields = [
         (":method", "POST"),

@@ -23,9 +23,10 @@ const NOT_REQUIRED: &str = "volume.kubernetes.io/node-expansion-not-required";
 
 /// Does nothing unless the volume has grown.
 pub async fn complete(driver: &CsiDriver, volume: &PodVolume, path: &Path, pod: &Pod) -> Result<(), DriverError> {
-    let Some(claimed) = volume.claim.as_ref().filter(|_| driver.can(Capability::ExpandVolume) && !volume.read_only) else {
+    let Some(claimed) = &volume.claim else { return Ok(()) };
+    if !driver.can(Capability::ExpandVolume) || volume.read_only {
         return Ok(());
-    };
+    }
     let expansion = Expansion { host: &volume.host, pod, claimed };
     let Some(claim) = expansion.claim().await else { return Ok(()) };
     if !claim.status.as_ref().is_some_and(waits_for_node) {

@@ -45,7 +45,7 @@ pub fn staging_name(driver: &CsiDriver, volume: &PodVolume) -> String {
 
 pub fn capability(driver: &CsiDriver, volume: &PodVolume, pod: &Pod) -> VolumeCapability {
     let spec = volume.spec();
-    let group = FsGroup::of(pod).filter(|_| driver.can(Capability::VolumeMountGroup));
+    let group = if driver.can(Capability::VolumeMountGroup) { FsGroup::of(pod) } else { None };
     let access_type = match volume.is_raw_block() {
         true => AccessType::Block(BlockVolume {}),
         false => AccessType::Mount(MountVolume {
