@@ -50,11 +50,12 @@ fn replace(path: &Path, fill: impl FnOnce(&mut File) -> io::Result<()>) -> io::R
         path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default(),
         uuid::Uuid::new_v4()
     ));
-    let write = || {
-        fill(&mut File::create(&temporary)?)?;
-        fs::rename(&temporary, path)
-    };
-    write().inspect_err(|_| drop(fs::remove_file(&temporary)))
+    fill_and_rename(&temporary, path, fill).inspect_err(|_| drop(fs::remove_file(&temporary)))
+}
+
+fn fill_and_rename(temporary: &Path, path: &Path, fill: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
+    fill(&mut File::create(temporary)?)?;
+    fs::rename(temporary, path)
 }
 
 /// Removes a file, or a directory with everything in it. Succeeds if nothing is there. Never enters a mount inside the directory,

@@ -32,8 +32,8 @@ impl Hook {
 }
 
 /// Makes `program` (`iptables` or `ip6tables`) accept these packets if it drops those that no rule accepts. Each element of
-/// `packets` is a condition as `iptables -S` prints it, such as `-i eth0`. The rules come as late as they can, so that other rules
-/// can still drop such packets.
+/// `packets` is a condition as `iptables -S` prints it, such as `-i eth0`. The rules come as late as they can, so that other
+/// rules can still drop such packets.
 pub async fn accept(program: &str, hook: Hook, packets: &[impl AsRef<str>]) -> Result<(), NetworkError> {
     let chain = hook.chain();
     let mut listing = run(program, &format!("-w -S {chain}")).await?.unwrap_or_default();
@@ -67,7 +67,8 @@ pub async fn stop_accepting(program: &str, hook: Hook, packets: &[impl AsRef<str
     Ok(())
 }
 
-/// The number that `rule` must get in a chain, given the output of `iptables -S`. `None` if the chain does not need it, or has it.
+/// The number that `rule` must get in a chain, given the output of `iptables -S`. `None` if the chain does not need it, or has
+/// it.
 fn position_for(listing: &str, chain: &str, rule: &str) -> Option<usize> {
     let start = format!("-A {chain} ");
     let rules: Vec<&str> = listing.lines().filter_map(|line| line.strip_prefix(&start)).collect();
@@ -113,13 +114,8 @@ struct Chain {
 pub async fn obstacles(hook: Hook, interface: &str) -> Vec<Obstacle> {
     let listing = nft("-j list chains").await.and_then(|text| serde_json::from_str::<Listing>(&text).ok());
     let chains = listing.into_iter().flat_map(|listing| listing.nftables).filter_map(|item| item.chain);
-    let drops = |chain: &Chain| {
-        let is_of_iptables = chain.table == "filter" && chain.name == hook.chain() && chain.family != "inet";
-        let is_at_hook = chain.hook.as_ref().is_some_and(|name| name.eq_ignore_ascii_case(hook.chain()));
-        is_at_hook && chain.policy.as_deref() == Some("drop") && !is_of_iptables && matches!(&*chain.family, "ip" | "inet")
-    };
     let mut found = Vec::new();
-    for Chain { family, table, name, .. } in chains.filter(drops) {
+    for Chain { family, table, name, .. } in chains.filter(|chain| drops_by_default(chain, hook)) {
         let chain = format!("{family} {table} {name}");
         if !nft(&format!("list chain {chain}")).await.is_some_and(|rules| rules.contains(interface)) {
             found.push(Obstacle::Chain(chain));
@@ -129,6 +125,12 @@ pub async fn obstacles(hook: Hook, interface: &str) -> Vec<Obstacle> {
         found.push(Obstacle::Firewalld);
     }
     found
+}
+
+fn drops_by_default(chain: &Chain, hook: Hook) -> bool {
+    let is_of_iptables = chain.table == "filter" && chain.name == hook.chain() && chain.family != "inet";
+    let is_at_hook = chain.hook.as_ref().is_some_and(|name| name.eq_ignore_ascii_case(hook.chain()));
+    is_at_hook && chain.policy.as_deref() == Some("drop") && !is_of_iptables && matches!(&*chain.family, "ip" | "inet")
 }
 
 /// The shell commands that make a chain of nftables accept the packets of an interface.

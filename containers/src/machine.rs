@@ -38,13 +38,15 @@ pub fn kernel_version() -> (u32, u32) {
 
 /// The bytes that are set aside as huge pages, by the size of a page in bytes.
 pub fn huge_pages() -> BTreeMap<u64, u64> {
-    let read = |dir: fs::DirEntry| {
-        let name = dir.file_name();
-        let kibibytes: u64 = name.to_str()?.strip_prefix("hugepages-")?.strip_suffix("kB")?.parse().ok()?;
-        let pages: u64 = fs::read_to_string(dir.path().join("nr_hugepages")).ok()?.trim().parse().ok()?;
-        Some((kibibytes * 1024, pages * kibibytes * 1024))
-    };
-    fs::read_dir(HUGE_PAGES).into_iter().flatten().flatten().filter_map(read).collect()
+    fs::read_dir(HUGE_PAGES).into_iter().flatten().flatten().filter_map(read_huge_pages).collect()
+}
+
+/// The size of one page and of all pages together, in bytes.
+fn read_huge_pages(dir: fs::DirEntry) -> Option<(u64, u64)> {
+    let name = dir.file_name();
+    let kibibytes: u64 = name.to_str()?.strip_prefix("hugepages-")?.strip_suffix("kB")?.parse().ok()?;
+    let pages: u64 = fs::read_to_string(dir.path().join("nr_hugepages")).ok()?.trim().parse().ok()?;
+    Some((kibibytes * 1024, pages * kibibytes * 1024))
 }
 
 /// The size of a huge page as the names of cgroup files spell it.

@@ -1,4 +1,5 @@
-//! The paths that containers may not read or write, unless they are privileged. The lists are Kubernetes' (`pkg/securitycontext`).
+//! The paths that containers may not read or write, unless they are privileged. The lists are Kubernetes'
+//! (`pkg/securitycontext`).
 
 use std::fs;
 

@@ -16,19 +16,22 @@ pub fn read_resolv_conf(path: &Path) -> io::Result<String> {
 
 fn read_first_usable(path: &Path, others: &[&Path]) -> io::Result<String> {
     let text = fs::read_to_string(path)?;
-    let is_usable = |text: &String| name_servers(text).any(|(server, _)| !server.is_loopback());
-    if is_usable(&text) || name_servers(&text).next().is_none() {
+    if has_remote_server(&text) || name_servers(&text).next().is_none() {
         return Ok(text);
     }
     let mut others = others.iter().filter_map(|path| fs::read_to_string(path).ok());
-    Ok(others.find(is_usable).unwrap_or(text))
+    Ok(others.find(|text| has_remote_server(text)).unwrap_or(text))
+}
+
+fn has_remote_server(text: &str) -> bool {
+    name_servers(text).any(|(server, _)| !server.is_loopback())
 }
 
 /// The addresses of the servers in a resolv.conf(5), in its order. Link-local addresses have an interface, such as
 /// `fe80::1%eth0`.
 pub fn name_servers(text: &str) -> impl Iterator<Item = (IpAddr, Option<&str>)> {
     let words = text.lines().map(str::split_whitespace);
-    let servers = words.filter_map(|mut words| (words.next() == Some("nameserver")).then(|| words.next())?);
+    let servers = words.filter_map(|mut words| if words.next() == Some("nameserver") { words.next() } else { None });
     servers.filter_map(|server| {
         let mut parts = server.splitn(2, '%');
         Some((parts.next()?.parse().ok()?, parts.next()))
@@ -54,6 +57,6 @@ mod tests {
             let read = read_first_usable(&files[0], &[Path::new("/does/not/exist"), &files[1]]).unwrap();
             assert_eq!(read, if expected == "own" { own } else { behind });
         }
-        assert!(read_first_usable(&dir.path().join("missing"), &[]).is_err());
+        assert_eq!(read_first_usable(&dir.path().join("missing"), &[]).unwrap_err().kind(), io::ErrorKind::NotFound);
     }
 }

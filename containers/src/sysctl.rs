@@ -45,12 +45,15 @@ pub fn file(name: &str) -> String {
 }
 
 fn swap_separators(name: &str) -> String {
-    let swap = |letter| match letter {
+    name.chars().map(swap_separator).collect()
+}
+
+fn swap_separator(letter: char) -> char {
+    match letter {
         '.' => '/',
         '/' => '.',
         letter => letter,
-    };
-    name.chars().map(swap).collect()
+    }
 }
 
 #[cfg(test)]

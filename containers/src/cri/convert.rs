@@ -121,20 +121,23 @@ pub fn container_config(
         stop_signal: config.stop_signal.as_deref().and_then(signal::number).unwrap_or_default(),
         linux: Some(api::LinuxContainerConfig {
             resources: Some(resources(&config.resources)),
-            security_context: Some(security::of_container(sandbox, config, image_user)),
+            security_context: Some(security::container_context(sandbox, config, image_user)),
         }),
     }
 }
 
 fn devices(config: &ContainerConfig) -> Vec<api::Device> {
-    let device = |host_path: &Path, container_path: &Path, permissions: &str| api::Device {
+    let volume_devices = config.devices.iter().map(|one| device(&one.host_path, &one.container_path, one.permissions()));
+    let plugin_devices = config.host_devices.iter().map(|one| device(&one.host_path, &one.container_path, &one.permissions));
+    volume_devices.chain(plugin_devices).collect()
+}
+
+fn device(host_path: &Path, container_path: &Path, permissions: &str) -> api::Device {
+    api::Device {
         container_path: container_path.to_string_lossy().into_owned(),
         host_path: host_path.to_string_lossy().into_owned(),
         permissions: permissions.to_owned(),
-    };
-    let of_volumes = config.devices.iter().map(|one| device(&one.host_path, &one.container_path, one.permissions()));
-    let of_plugins = config.host_devices.iter().map(|one| device(&one.host_path, &one.container_path, &one.permissions));
-    of_volumes.chain(of_plugins).collect()
+    }
 }
 
 pub fn resources(limits: &ContainerResources) -> api::LinuxContainerResources {

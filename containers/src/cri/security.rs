@@ -35,7 +35,7 @@ pub fn of_sandbox(config: &SandboxConfig) -> api::LinuxSandboxSecurityContext {
     }
 }
 
-pub fn of_container(
+pub fn container_context(
     sandbox: &SandboxConfig,
     config: &ContainerConfig,
     image_user: &ImageUser,
@@ -45,7 +45,6 @@ pub fn of_container(
         true => (protected_paths::masked(), protected_paths::READ_ONLY.map(str::to_owned).to_vec()),
         false => (Vec::new(), Vec::new()),
     };
-    let number = |value: Option<i64>| value.map(|value| api::Int64Value { value });
     let groups_policy =
         if security.strict_groups { api::SupplementalGroupsPolicy::Strict } else { api::SupplementalGroupsPolicy::Merge };
     api::LinuxContainerSecurityContext {
@@ -56,18 +55,22 @@ pub fn of_container(
         privileged: security.privileged,
         namespace_options: Some(container_namespaces(sandbox, config)),
         selinux_options: security.selinux.as_ref().map(selinux),
-        run_as_user: number(security.run_as_user.or(image_user.uid)),
+        run_as_user: int64_value(security.run_as_user.or(image_user.uid)),
         run_as_username: if security.run_as_user.is_none() { image_user.name.clone() } else { String::new() },
         readonly_rootfs: security.read_only_root_filesystem,
         supplemental_groups: security.supplemental_groups.clone(),
         supplemental_groups_policy: groups_policy as i32,
         no_new_privs: security.no_new_privileges,
-        run_as_group: number(security.run_as_group),
+        run_as_group: int64_value(security.run_as_group),
         masked_paths,
         readonly_paths,
         seccomp: Some(seccomp(security)),
         apparmor: app_armor(&security.app_armor),
     }
+}
+
+fn int64_value(value: Option<i64>) -> Option<api::Int64Value> {
+    value.map(|value| api::Int64Value { value })
 }
 
 /// For the pod's user namespace, and for each of its mounts. Empty without a user namespace.
@@ -82,19 +85,17 @@ pub fn container_user(user: api::ContainerUser) -> Option<ContainerUser> {
 }
 
 pub fn features(status: api::StatusResponse) -> RuntimeFeatures {
-    let handler = |handler: api::RuntimeHandler| {
-        let has = handler.features.unwrap_or_default();
-        (
-            handler.name,
-            HandlerFeatures { recursive_read_only: has.recursive_read_only_mounts, user_namespaces: has.user_namespaces },
-        )
-    };
     RuntimeFeatures {
-        handlers: status.runtime_handlers.into_iter().map(handler).collect(),
+        handlers: status.runtime_handlers.into_iter().map(handler_features).collect(),
         strict_groups: status.features.is_some_and(|features| features.supplemental_groups_policy),
         app_armor: machine::has_app_armor(),
         selinux: machine::has_selinux(),
     }
+}
+
+fn handler_features(handler: api::RuntimeHandler) -> (String, HandlerFeatures) {
+    let has = handler.features.unwrap_or_default();
+    (handler.name, HandlerFeatures { recursive_read_only: has.recursive_read_only_mounts, user_namespaces: has.user_namespaces })
 }
 
 fn profile(kind: ProfileType, localhost_ref: String) -> api::SecurityProfile {
@@ -124,20 +125,24 @@ fn selinux(label: &SelinuxLabel) -> api::SeLinuxOption {
 }
 
 fn namespaces(config: &SandboxConfig) -> api::NamespaceOption {
-    let mode = |on_node: bool| if on_node { api::NamespaceMode::Node } else { api::NamespaceMode::Pod } as i32;
     let pid = match (config.host_pid, config.share_process_namespace) {
         (true, _) => api::NamespaceMode::Node,
         (false, true) => api::NamespaceMode::Pod,
         (false, false) => api::NamespaceMode::Container,
     };
-    let users = |_| api::UserNamespace { mode: mode(false), uids: id_mappings(config), gids: id_mappings(config) };
+    let users =
+        |_| api::UserNamespace { mode: api::NamespaceMode::Pod as i32, uids: id_mappings(config), gids: id_mappings(config) };
     api::NamespaceOption {
-        network: mode(config.host_network),
+        network: namespace_mode(config.host_network) as i32,
         pid: pid as i32,
-        ipc: mode(config.host_ipc),
+        ipc: namespace_mode(config.host_ipc) as i32,
         target_id: String::new(),
         userns_options: config.user_namespace.map(users),
     }
+}
+
+fn namespace_mode(on_node: bool) -> api::NamespaceMode {
+    if on_node { api::NamespaceMode::Node } else { api::NamespaceMode::Pod }
 }
 
 /// A container may see the processes of another one, if its pod does not share all processes.
@@ -175,7 +180,7 @@ mod tests {
         let security = |privileged| {
             let mut config = crate::testing::container("main", "true");
             config.security.privileged = privileged;
-            of_container(&SandboxConfig::default(), &config, &ImageUser::default())
+            container_context(&SandboxConfig::default(), &config, &ImageUser::default())
         };
         for path in ["/proc/kcore", "/proc/scsi", "/proc/timer_stats", "/sys/firmware"] {
             assert!(security(false).masked_paths.iter().any(|masked| masked == path), "{path}");
@@ -191,7 +196,7 @@ mod tests {
         config.security.strict_groups = true;
         config.security.app_armor = AppArmorProfile::Localhost("web".to_owned());
         config.security.selinux = Some(SelinuxLabel { level: "s0:c1,c2".to_owned(), ..SelinuxLabel::default() });
-        let sent = of_container(&sandbox, &config, &ImageUser::default());
+        let sent = container_context(&sandbox, &config, &ImageUser::default());
         assert_eq!(sent.supplemental_groups_policy(), api::SupplementalGroupsPolicy::Strict);
         assert_eq!(sent.apparmor, Some(profile(ProfileType::Localhost, "web".to_owned())));
         assert_eq!(sent.selinux_options.unwrap().level, "s0:c1,c2");

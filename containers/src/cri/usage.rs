@@ -35,9 +35,15 @@ pub async fn writable_layer(mut runtime: RuntimeServiceClient<Channel>, id: &str
 
 pub async fn storage_dirs(mut images: ImageServiceClient<Channel>) -> Option<StorageDirs> {
     let response = images.image_fs_info(with_timeout(api::ImageFsInfoRequest {}, REQUEST_TIMEOUT)).await.ok()?.into_inner();
-    let first = |list: Vec<api::FilesystemUsage>| Some(PathBuf::from(list.into_iter().next()?.fs_id?.mountpoint));
-    let images = first(response.image_filesystems)?;
-    Some(StorageDirs { writable_layers: first(response.container_filesystems).unwrap_or_else(|| images.clone()), images })
+    let images = first_mount_point(response.image_filesystems)?;
+    Some(StorageDirs {
+        writable_layers: first_mount_point(response.container_filesystems).unwrap_or_else(|| images.clone()),
+        images,
+    })
+}
+
+fn first_mount_point(list: Vec<api::FilesystemUsage>) -> Option<PathBuf> {
+    Some(PathBuf::from(list.into_iter().next()?.fs_id?.mountpoint))
 }
 
 pub async fn removable_images(
@@ -51,6 +57,9 @@ pub async fn removable_images(
     let containers = containers.map_err(failed("containers", REQUEST_TIMEOUT))?.into_inner().containers;
     // containerd gives the image's id, and CRI-O its name by digest.
     let used: HashSet<String> = containers.into_iter().map(|container| container.image_ref).collect();
-    let is_used = |image: &Image| image.references.iter().chain([&image.id]).any(|name| used.contains(name));
-    Ok(images.into_iter().filter(|image| !image.pinned).map(convert::image).filter(|image| !is_used(image)).collect())
+    Ok(images.into_iter().filter(|image| !image.pinned).map(convert::image).filter(|image| !is_used(&used, image)).collect())
+}
+
+fn is_used(used: &HashSet<String>, image: &Image) -> bool {
+    image.references.iter().chain([&image.id]).any(|name| used.contains(name))
 }

@@ -49,18 +49,21 @@ pub fn lock_dir(dir: &Path) -> Result<File, RuntimeError> {
 /// Refuses a directory in an unknown format. A new directory, and one of the previous format, get this version's.
 pub fn check_format(dir: &Path) -> Result<(), RuntimeError> {
     let path = dir.join("format");
-    let write = || write_atomically(&path, FORMAT.as_bytes()).map_err(RuntimeError::io_at("write", &path));
     match fs::read_to_string(&path) {
         Ok(found) if found.trim() == FORMAT => Ok(()),
-        Ok(found) if found.trim() == PREVIOUS_FORMAT => write(),
+        Ok(found) if found.trim() == PREVIOUS_FORMAT => write_format(&path),
         Ok(found) => Err(RuntimeError::Unavailable(format!(
             "{} has format {}; this version supports format {FORMAT}",
             dir.display(),
             found.trim()
         ))),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => write(),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => write_format(&path),
         Err(error) => Err(RuntimeError::io_at("read", &path)(error)),
     }
+}
+
+fn write_format(path: &Path) -> Result<(), RuntimeError> {
+    write_atomically(path, FORMAT.as_bytes()).map_err(RuntimeError::io_at("write", path))
 }
 
 #[cfg(test)]

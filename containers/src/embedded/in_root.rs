@@ -14,15 +14,15 @@ const MAX_LINKS: u32 = 40;
 const OPEN_ATTEMPTS: usize = 128;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum FileKind {
     Directory,
     File,
 }
 
-impl Kind {
-    pub fn of(file: &OwnedFd) -> nix::Result<Kind> {
+impl FileKind {
+    pub fn of(file: &OwnedFd) -> nix::Result<FileKind> {
         let is_dir = nix::sys::stat::fstat(file)?.st_mode & libc::S_IFMT == libc::S_IFDIR;
-        Ok(if is_dir { Kind::Directory } else { Kind::File })
+        Ok(if is_dir { FileKind::Directory } else { FileKind::File })
     }
 }
 
@@ -47,26 +47,26 @@ impl Root {
     }
 
     /// Finds the path, and creates what is missing of it. If it ends in a dangling link, creates the link's target.
-    pub fn create(&self, path: &Path, kind: Kind) -> nix::Result<OwnedFd> {
+    pub fn create(&self, path: &Path, kind: FileKind) -> nix::Result<OwnedFd> {
         let mut links_left = MAX_LINKS;
         self.create_within(&Path::new("/").join(path), kind, &mut links_left)
     }
 
-    fn create_within(&self, path: &Path, kind: Kind, links_left: &mut u32) -> nix::Result<OwnedFd> {
+    fn create_within(&self, path: &Path, kind: FileKind, links_left: &mut u32) -> nix::Result<OwnedFd> {
         match self.find(path) {
             Err(Errno::ENOENT) => {}
             found => return found,
         }
         let parent = path.parent().ok_or(Errno::ENOENT)?;
-        let dir = self.create_within(parent, Kind::Directory, links_left)?;
+        let dir = self.create_within(parent, FileKind::Directory, links_left)?;
         let Some(name) = path.file_name() else { return self.find(path) };
         let created = match (readlinkat(&dir, name), kind) {
             (Ok(target), _) => {
                 *links_left = links_left.checked_sub(1).ok_or(Errno::ELOOP)?;
                 self.create_within(&parent.join(target), kind, links_left).map(drop)
             }
-            (Err(_), Kind::Directory) => mkdirat(&dir, name, Mode::from_bits_truncate(0o755)),
-            (Err(_), Kind::File) => {
+            (Err(_), FileKind::Directory) => mkdirat(&dir, name, Mode::from_bits_truncate(0o755)),
+            (Err(_), FileKind::File) => {
                 let flags = OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_RDONLY | OFlag::O_CLOEXEC;
                 openat(&dir, name, flags, Mode::from_bits_truncate(0o644)).map(drop)
             }
@@ -96,15 +96,15 @@ mod tests {
         symlink("circle", dir.join("circle")).unwrap();
         let root = Root::new(&dir).unwrap();
         for (path, kind, created) in [
-            ("/etc/resolv.conf", Kind::File, "run/resolve/stub.conf"),
-            ("/up/data", Kind::Directory, "escaped/data"),
-            ("absolute/app", Kind::Directory, "var/lib/app"),
-            ("/a/b/../c", Kind::Directory, "a/c"),
+            ("/etc/resolv.conf", FileKind::File, "run/resolve/stub.conf"),
+            ("/up/data", FileKind::Directory, "escaped/data"),
+            ("absolute/app", FileKind::Directory, "var/lib/app"),
+            ("/a/b/../c", FileKind::Directory, "a/c"),
         ] {
-            assert_eq!(Kind::of(&root.create(Path::new(path), kind).unwrap()), Ok(kind), "{path}");
+            assert_eq!(FileKind::of(&root.create(Path::new(path), kind).unwrap()), Ok(kind), "{path}");
             assert!(dir.join(created).exists(), "{path}");
         }
-        assert_eq!(root.create(Path::new("/circle/x"), Kind::Directory).err(), Some(Errno::ELOOP));
+        assert_eq!(root.create(Path::new("/circle/x"), FileKind::Directory).err(), Some(Errno::ELOOP));
         assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 1);
     }
 }

@@ -72,7 +72,6 @@ pub fn set_pod_limits(record: &SandboxRecord) -> io::Result<()> {
 pub fn resize(record: &SandboxRecord, new: PodResources, containers: &[(String, ContainerResources)]) -> io::Result<()> {
     let Some(pod) = record.cgroup.parent() else { return Ok(()) };
     let old = record.config.resources;
-    let if_higher = |new: Option<i64>, old: Option<i64>| new.filter(|new| old.is_some_and(|old| *new > old));
     let rising = PodResources {
         cpu_shares: None,
         cpu_quota_us: if_higher(new.cpu_quota_us, old.cpu_quota_us),
@@ -86,6 +85,10 @@ pub fn resize(record: &SandboxRecord, new: PodResources, containers: &[(String, 
     set_limits(pod, with_shim(record, new))?;
     // The pod's limit may also have been lower than the record says.
     first_attempt.or_else(|_| set_container_limits(record, containers))
+}
+
+fn if_higher(new: Option<i64>, old: Option<i64>) -> Option<i64> {
+    new.filter(|new| old.is_some_and(|old| *new > old))
 }
 
 fn set_container_limits(record: &SandboxRecord, containers: &[(String, ContainerResources)]) -> io::Result<()> {

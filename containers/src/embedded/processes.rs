@@ -1,4 +1,5 @@
-//! Runs commands in containers, attaches to containers and connects to pods. The shims do the part that needs the pod's namespaces.
+//! Runs commands in containers, attaches to containers and connects to pods. The shims do the part that needs the pod's
+//! namespaces.
 
 use std::{
     io,

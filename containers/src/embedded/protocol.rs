@@ -139,6 +139,6 @@ mod tests {
 
     #[test]
     fn a_message_that_is_too_long_is_refused() {
-        assert!(unframe::<Request>(&[0xff; 8]).is_err());
+        assert!(matches!(unframe::<Request>(&[0xff; 8]), Err(error) if error.kind() == io::ErrorKind::InvalidData));
     }
 }

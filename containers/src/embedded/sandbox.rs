@@ -206,13 +206,16 @@ impl Shim {
         };
         // No process listens on the socket, or the socket does not exist.
         let is_closed = matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound);
-        let is_running = |record: &ShimRecord| Path::new("/proc").join(record.process.to_string()).exists();
-        if is_closed || matches!(state::load(&dir.shim_record()), Ok(Some(record)) if !is_running(&record)) {
+        if is_closed || matches!(state::load(&dir.shim_record()), Ok(Some(record)) if !has_process(&record)) {
             return Shim::Gone;
         }
         tracing::debug!(dir = %dir.0.display(), %error, "failed to connect to a shim; retrying");
         Shim::Busy
     }
+}
+
+fn has_process(record: &ShimRecord) -> bool {
+    Path::new("/proc").join(record.process.to_string()).exists()
 }
 
 struct Watcher {

@@ -227,8 +227,7 @@ impl Sandboxes {
 
     fn dirs(&self) -> Result<Vec<SandboxDir>, RuntimeError> {
         let dir = self.config.data_dir.join("sandboxes");
-        let list = || fs::read_dir(&dir)?.map(|entry| Ok(SandboxDir(entry?.path()))).collect::<io::Result<Vec<_>>>();
-        list().map_err(RuntimeError::io_at("list", &dir))
+        list_sandbox_dirs(&dir).map_err(RuntimeError::io_at("list", &dir))
     }
 
     async fn adopt_or_remove(&self, dir: &SandboxDir) -> Result<(), RuntimeError> {
@@ -295,6 +294,10 @@ impl Sandboxes {
             tracing::warn!(%error, "failed to set the CPU shares of the QoS classes");
         }
     }
+}
+
+fn list_sandbox_dirs(dir: &std::path::Path) -> io::Result<Vec<SandboxDir>> {
+    fs::read_dir(dir)?.map(|entry| Ok(SandboxDir(entry?.path()))).collect()
 }
 
 async fn save(dir: &SandboxDir, record: &SandboxRecord) -> Result<(), RuntimeError> {

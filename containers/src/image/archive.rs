@@ -92,10 +92,7 @@ impl ImageStore {
 
     fn load_docker(&self, source: &dyn ImageFiles, reference: &ImageReference) -> Result<ImageRecord, ImageError> {
         let manifests: Vec<DockerManifest> = parse("manifest.json", &read_document(source, "manifest.json")?)?;
-        let named = |manifest: &&DockerManifest| {
-            manifest.repo_tags.iter().flatten().any(|tag| ImageReference::parse(tag).is_ok_and(|tag| tag == *reference))
-        };
-        let manifest = match (manifests.as_slice(), manifests.iter().find(named)) {
+        let manifest = match (manifests.as_slice(), manifests.iter().find(|manifest| has_tag(manifest, reference))) {
             (_, Some(manifest)) | ([manifest], None) => manifest,
             ([], None) => return Err(ImageError::Invalid("the archive has no image".to_owned())),
             (several, None) => {
@@ -115,6 +112,10 @@ impl ImageStore {
         }
         self.pin(self.commit(&guard, &config, &[reference.to_string()])?)
     }
+}
+
+fn has_tag(manifest: &DockerManifest, reference: &ImageReference) -> bool {
+    manifest.repo_tags.iter().flatten().any(|tag| ImageReference::parse(tag).is_ok_and(|tag| tag == *reference))
 }
 
 fn no_name() -> ImageError {
@@ -232,13 +233,7 @@ struct DockerManifest {
 }
 
 fn choose_named<'a>(manifests: &'a [Descriptor], reference: &ImageReference) -> Result<&'a Descriptor, ImageError> {
-    let named = |descriptor: &&Descriptor| {
-        NAME_ANNOTATIONS
-            .iter()
-            .filter_map(|key| descriptor.annotations.as_ref()?.get(*key))
-            .any(|name| Some(name) == reference.tag.as_ref() || ImageReference::parse(name).is_ok_and(|name| name == *reference))
-    };
-    match (manifests, manifests.iter().find(named)) {
+    match (manifests, manifests.iter().find(|descriptor| has_name(descriptor, reference))) {
         (_, Some(descriptor)) => Ok(descriptor),
         ([], None) => Err(ImageError::Invalid("the layout's index is empty".to_owned())),
         ([descriptor], None) => Ok(descriptor),
@@ -247,6 +242,13 @@ fn choose_named<'a>(manifests: &'a [Descriptor], reference: &ImageReference) -> 
             _ => Err(ImageError::Invalid(format!("the layout has {} images, but not {reference}", several.len()))),
         },
     }
+}
+
+fn has_name(descriptor: &Descriptor, reference: &ImageReference) -> bool {
+    NAME_ANNOTATIONS
+        .iter()
+        .filter_map(|key| descriptor.annotations.as_ref()?.get(*key))
+        .any(|name| Some(name) == reference.tag.as_ref() || ImageReference::parse(name).is_ok_and(|name| name == *reference))
 }
 
 fn resolve(source: &dyn ImageFiles, descriptor: &Descriptor, depth: u32) -> Result<(Manifest, String), ImageError> {

@@ -147,25 +147,20 @@ impl ImageBuilder {
     fn layout(&self, reference: &str) -> io::Result<Vec<(PathBuf, Vec<u8>)>> {
         let config = self.configuration();
         let mut files = vec![(PathBuf::from("oci-layout"), br#"{"imageLayoutVersion":"1.0.0"}"#.to_vec())];
-        let mut blob = |content: Vec<u8>, media_type: &str| {
-            let digest = digest_of(&content);
-            let descriptor = json!({ "mediaType": media_type, "digest": digest, "size": content.len() });
-            files.push((PathBuf::from("blobs").join(digest.replace(':', "/")), content));
-            descriptor
-        };
         let mut layers = Vec::new();
         for layer in &self.layers {
             let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
             io::Write::write_all(&mut gzip, layer)?;
-            layers.push(blob(gzip.finish()?, "application/vnd.oci.image.layer.v1.tar+gzip"));
+            layers.push(add_blob(&mut files, gzip.finish()?, "application/vnd.oci.image.layer.v1.tar+gzip"));
         }
         let manifest = json!({
             "schemaVersion": 2,
             "mediaType": "application/vnd.oci.image.manifest.v1+json",
-            "config": blob(config, "application/vnd.oci.image.config.v1+json"),
+            "config": add_blob(&mut files, config, "application/vnd.oci.image.config.v1+json"),
             "layers": layers,
         });
-        let mut descriptor = blob(manifest.to_string().into_bytes(), "application/vnd.oci.image.manifest.v1+json");
+        let mut descriptor =
+            add_blob(&mut files, manifest.to_string().into_bytes(), "application/vnd.oci.image.manifest.v1+json");
         descriptor["annotations"] = json!({ "io.containerd.image.name": reference });
         let index = json!({ "schemaVersion": 2, "manifests": [descriptor] });
         files.push((PathBuf::from("index.json"), index.to_string().into_bytes()));
@@ -183,6 +178,14 @@ impl ImageBuilder {
         .to_string()
         .into_bytes()
     }
+}
+
+/// Adds a file to a layout, and returns its descriptor.
+fn add_blob(files: &mut Vec<(PathBuf, Vec<u8>)>, content: Vec<u8>, media_type: &str) -> serde_json::Value {
+    let digest = digest_of(&content);
+    let descriptor = json!({ "mediaType": media_type, "digest": digest, "size": content.len() });
+    files.push((PathBuf::from("blobs").join(digest.replace(':', "/")), content));
+    descriptor
 }
 
 /// An image with a statically linked busybox (Debian's and Ubuntu's package `busybox-static`) and links for its commands.

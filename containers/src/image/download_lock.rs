@@ -71,13 +71,13 @@ fn remove(path: &Path) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::image::progress::Progress;
+    use crate::image::progress::ProgressTracker;
 
     #[tokio::test(start_paused = true)]
     async fn a_frozen_holder_loses_the_lock() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("layer");
-        let progress = Progress::default();
+        let progress = ProgressTracker::default();
         let layers = progress.start([10].into_iter());
         let frozen = DownloadLock::acquire(&path, &layers[0]).await.unwrap();
         frozen.report(7).unwrap();

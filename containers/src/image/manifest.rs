@@ -51,18 +51,21 @@ struct AnyDocument {
 impl Document {
     /// Goes by the content: media types are optional, and some registries send wrong ones.
     pub fn parse(bytes: &[u8]) -> Result<Document, ImageError> {
-        let invalid = |problem: &str| ImageError::Invalid(format!("failed to parse the image's manifest: {problem}"));
-        match trireme_text::go_json::from_slice(bytes).map_err(|error| invalid(&error.to_string()))? {
+        match trireme_text::go_json::from_slice(bytes).map_err(|error| invalid_manifest(&error.to_string()))? {
             AnyDocument { schema_version: Some(1), .. } => {
-                Err(invalid("it has Docker's obsolete schema 1; push the image again with a current tool"))
+                Err(invalid_manifest("it has Docker's obsolete schema 1; push the image again with a current tool"))
             }
             AnyDocument { manifests: Some(entries), config: None, .. } => Ok(Document::Index(entries)),
             AnyDocument { manifests: None, config: Some(config), layers, .. } => {
                 Ok(Document::Manifest(Manifest { config, layers: layers.unwrap_or_default() }))
             }
-            _ => Err(invalid("it needs either `manifests` or `config`")),
+            _ => Err(invalid_manifest("it needs either `manifests` or `config`")),
         }
     }
+}
+
+fn invalid_manifest(problem: &str) -> ImageError {
+    ImageError::Invalid(format!("failed to parse the image's manifest: {problem}"))
 }
 
 pub(super) fn nested_too_deeply() -> ImageError {
@@ -92,11 +95,7 @@ fn choose<'a>(entries: &'a [Descriptor], architecture: &str) -> Result<&'a Descr
         _ => &[],
     };
     let preferred: Vec<String> = [architecture].iter().chain(relatives).map(|name| format!("linux/{name}")).collect();
-    let rank = |entry: &Descriptor| match &entry.platform {
-        Some(platform) => preferred.iter().position(|name| *name == platform.to_string()),
-        None => Some(preferred.len()),
-    };
-    let best = entries.iter().filter_map(|entry| Some((rank(entry)?, entry))).min_by_key(|(rank, _)| *rank);
+    let best = entries.iter().filter_map(|entry| Some((platform_rank(&preferred, entry)?, entry))).min_by_key(|(rank, _)| *rank);
     best.map(|(_, entry)| entry).ok_or_else(|| {
         let mut others: Vec<String> = entries.iter().filter_map(|entry| Some(entry.platform.as_ref()?.to_string())).collect();
         // Attestations have this platform.
@@ -104,6 +103,14 @@ fn choose<'a>(entries: &'a [Descriptor], architecture: &str) -> Result<&'a Descr
         others.truncate(MAX_NAMED_PLATFORMS);
         ImageError::Invalid(format!("no match for platform linux/{architecture}: the image is built for [{}]", others.join(", ")))
     })
+}
+
+/// Lower is better. An entry without a platform comes last, and an entry that this machine cannot run has no rank.
+fn platform_rank(preferred: &[String], entry: &Descriptor) -> Option<usize> {
+    match &entry.platform {
+        Some(platform) => preferred.iter().position(|name| *name == platform.to_string()),
+        None => Some(preferred.len()),
+    }
 }
 
 /// The canonical name, such as `linux/arm/v7`. Some builders write the kernel's names of architectures.

@@ -11,7 +11,7 @@ use crate::runtime::PullProgress;
 
 /// Shared by all pulls of one reference in this process.
 #[derive(Default)]
-pub(super) struct Progress {
+pub(super) struct ProgressTracker {
     /// Held by the pull that runs. The others then find its layers.
     pub pull_lock: tokio::sync::Mutex<()>,
     layers: Mutex<Vec<Arc<LayerProgress>>>,
@@ -22,7 +22,7 @@ pub(super) struct LayerProgress {
     total_bytes: u64,
 }
 
-impl Progress {
+impl ProgressTracker {
     /// Starts to count the download of layers with these sizes.
     pub fn start(&self, sizes: impl Iterator<Item = u64>) -> Vec<Arc<LayerProgress>> {
         let layers: Vec<_> =

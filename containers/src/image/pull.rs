@@ -16,7 +16,7 @@ use super::{
     ImageError,
     download_lock::DownloadLock,
     manifest::{Descriptor, Document, MAX_INDEX_DEPTH, Manifest, choose_for_this_machine, nested_too_deeply},
-    progress::{LayerProgress, Progress},
+    progress::{LayerProgress, ProgressTracker},
     pull_thread::on_own_thread,
     reference::{ImageReference, is_loopback},
     registry::{Download, RegistryOptions, Repository},
@@ -65,7 +65,7 @@ impl ImageStore {
         self.pulls.lock().get(&reference.to_string())?.upgrade()?.get()
     }
 
-    fn progress_of(&self, reference: &ImageReference) -> Arc<Progress> {
+    fn progress_of(&self, reference: &ImageReference) -> Arc<ProgressTracker> {
         let mut pulls = self.pulls.lock();
         pulls.retain(|_, progress| progress.strong_count() > 0);
         let progress = pulls.get(&reference.to_string()).and_then(Weak::upgrade).unwrap_or_default();
@@ -78,7 +78,7 @@ impl ImageStore {
 struct Pull {
     store: ImageStore,
     reference: ImageReference,
-    progress: Arc<Progress>,
+    progress: Arc<ProgressTracker>,
 }
 
 impl Pull {

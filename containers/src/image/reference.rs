@@ -142,15 +142,21 @@ fn is_host(registry: &str) -> bool {
 
 /// Lower-case letters and digits, with `.`, `_`, `__` or any number of `-` between them.
 fn is_path_component(component: &str) -> bool {
-    let is_word = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let bytes = component.as_bytes();
     let (Some(first), Some(last)) = (bytes.first(), bytes.last()) else { return false };
-    if !is_word(*first) || !is_word(*last) || !bytes.iter().all(|byte| is_word(*byte) || matches!(byte, b'.' | b'_' | b'-')) {
+    if !is_lowercase_or_digit(*first)
+        || !is_lowercase_or_digit(*last)
+        || !bytes.iter().all(|byte| is_lowercase_or_digit(*byte) || matches!(byte, b'.' | b'_' | b'-'))
+    {
         return false;
     }
     component
         .split(|character: char| character.is_ascii_lowercase() || character.is_ascii_digit())
         .all(|separator| matches!(separator, "" | "." | "_" | "__") || separator.bytes().all(|byte| byte == b'-'))
+}
+
+fn is_lowercase_or_digit(byte: u8) -> bool {
+    byte.is_ascii_lowercase() || byte.is_ascii_digit()
 }
 
 #[cfg(test)]
@@ -209,7 +215,7 @@ mod tests {
                 assert!(ImageReference::parse(text).is_ok());
                 continue;
             }
-            assert!(ImageReference::parse(text).is_err(), "{text:?}");
+            assert!(matches!(ImageReference::parse(text), Err(error) if error.text == text), "{text:?}");
         }
     }
 }

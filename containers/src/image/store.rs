@@ -29,7 +29,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     ImageError,
-    progress::Progress,
+    progress::ProgressTracker,
     reference::{ImageReference, is_sha256},
     stream::digest_of,
 };
@@ -127,7 +127,7 @@ pub struct ImageStore {
     /// The name of this agent's directory under `uses`.
     owner: Arc<str>,
     /// The pulls of this process, by their canonical references.
-    pub(super) pulls: Arc<Mutex<HashMap<String, Weak<Progress>>>>,
+    pub(super) pulls: Arc<Mutex<HashMap<String, Weak<ProgressTracker>>>>,
     /// Whether an image was removed and its layers are not deleted yet.
     pub(super) has_garbage: Arc<AtomicBool>,
 }
@@ -396,6 +396,9 @@ pub(super) fn open_lock(path: &Path) -> Result<File, ImageError> {
 }
 
 pub(super) fn entries(dir: &Path) -> Result<Vec<PathBuf>, ImageError> {
-    let list = || fs::read_dir(dir)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>();
-    list().map_err(ImageError::io_at("list", dir))
+    list_paths(dir).map_err(ImageError::io_at("list", dir))
+}
+
+fn list_paths(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    fs::read_dir(dir)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()
 }

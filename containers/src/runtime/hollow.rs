@@ -145,7 +145,8 @@ impl Inner {
 fn finish(container: &mut ContainerStatus, exit_code: i32, signal: i32, now: Timestamp) {
     container.state = ContainerState::Exited;
     container.finished_at = Some(now);
-    (container.exit_code, container.signal) = (exit_code, signal);
+    container.exit_code = exit_code;
+    container.signal = signal;
     container.reason = if exit_code == 0 { "Completed" } else { "Error" }.to_owned();
 }
 
@@ -397,7 +398,8 @@ impl Runtime for HollowRuntime {
             let range = Some(pod_addresses(network, prefix_length));
             let mut state = self.inner.state.lock();
             if state.range != range {
-                (state.range, state.next_address) = (range, 0);
+                state.range = range;
+                state.next_address = 0;
             }
         }
         Ok(())
@@ -483,8 +485,8 @@ mod tests {
     #[tokio::test]
     async fn a_node_without_an_address_range_is_not_ready_and_runs_no_pods() {
         let runtime = HollowRuntime::new(HollowConfig::default(), Arc::new(trireme_primitives::clock::SystemClock));
-        assert!(runtime.ready().await.is_err());
-        assert!(runtime.run_sandbox(&SandboxConfig::default()).await.is_err());
+        assert!(matches!(runtime.ready().await, Err(RuntimeError::Network(_))));
+        assert!(matches!(runtime.run_sandbox(&SandboxConfig::default()).await, Err(RuntimeError::Network(_))));
         assert!(runtime.list_sandboxes().await.unwrap().is_empty(), "the failed sandbox is not listed");
         runtime.update_pod_cidrs(&["10.244.3.0/24".to_owned()]).await.unwrap();
         runtime.ready().await.unwrap();

@@ -35,15 +35,18 @@ pub struct ExecOutput {
 impl Process {
     /// A process that has exited and ignores its input.
     pub(crate) fn exited(output: ExecOutput, options: StreamOptions) -> Process {
-        let reader = |bytes: Vec<u8>| -> Reader { Box::pin(Cursor::new(bytes)) };
         Process {
             stdin: options.stdin.then(|| -> Writer { Box::pin(tokio::io::sink()) }),
-            stdout: options.stdout.then(|| reader(output.stdout)),
-            stderr: (options.stderr && !options.tty).then(|| reader(output.stderr)),
+            stdout: options.stdout.then(|| reader_of_bytes(output.stdout)),
+            stderr: (options.stderr && !options.tty).then(|| reader_of_bytes(output.stderr)),
             resize: options.tty.then(|| mpsc::channel(1).0),
             exit: Box::pin(async move { Ok(output.exit_code) }),
         }
     }
+}
+
+fn reader_of_bytes(bytes: Vec<u8>) -> Reader {
+    Box::pin(Cursor::new(bytes))
 }
 
 impl fmt::Debug for Process {

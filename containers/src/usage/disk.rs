@@ -103,6 +103,6 @@ mod tests {
         File::create(path("tree/holes")).unwrap().set_len(1 << 30).unwrap();
         let usage = tree_usage(&path("tree")).unwrap();
         assert_eq!((usage.bytes >> 20, usage.inodes), (1, 6));
-        assert!(tree_usage(&path("outside")).is_err());
+        assert_eq!(tree_usage(&path("outside")).unwrap_err().kind(), io::ErrorKind::NotADirectory);
     }
 }

@@ -22,16 +22,18 @@ pub fn interfaces(process: u32) -> Vec<Interface> {
 }
 
 fn parse(table: &str) -> Vec<Interface> {
-    let interface = |line: &str| {
-        let (name, columns) = line.split_once(':')?;
-        let columns: Vec<u64> = columns.split_whitespace().map_while(|column| column.parse().ok()).collect();
-        let traffic = |first: usize| {
-            let [bytes, packets, errors, dropped] = *columns.get(first..)?.first_chunk()?;
-            Some(Traffic { bytes, packets, errors, dropped })
-        };
-        Some(Interface { name: name.trim().to_owned(), received: traffic(0)?, transmitted: traffic(8)? })
-    };
-    table.lines().filter_map(interface).filter(|interface| interface.name != "lo").collect()
+    table.lines().filter_map(parse_interface).filter(|interface| interface.name != "lo").collect()
+}
+
+fn parse_interface(line: &str) -> Option<Interface> {
+    let (name, columns) = line.split_once(':')?;
+    let columns: Vec<u64> = columns.split_whitespace().map_while(|column| column.parse().ok()).collect();
+    Some(Interface { name: name.trim().to_owned(), received: traffic_at(&columns, 0)?, transmitted: traffic_at(&columns, 8)? })
+}
+
+fn traffic_at(columns: &[u64], first: usize) -> Option<Traffic> {
+    let [bytes, packets, errors, dropped] = *columns.get(first..)?.first_chunk()?;
+    Some(Traffic { bytes, packets, errors, dropped })
 }
 
 #[cfg(test)]

@@ -62,7 +62,8 @@ async fn exec_runs_commands_and_kills_those_that_time_out() {
         .unwrap();
     let ended = status(&runtime, &id).await;
     assert_eq!((ended.state, ended.exit_code), (ContainerState::Exited, 0));
-    assert!(runtime.run_command(&id, &words(&["true"]), Duration::from_secs(5)).await.is_err());
+    let refused = runtime.run_command(&id, &words(&["true"]), Duration::from_secs(5)).await.unwrap_err();
+    assert!(matches!(refused, RuntimeError::Container(_)), "{refused}");
     runtime.remove_container(&id).await.unwrap();
     runtime.remove_container(&id).await.unwrap();
     runtime.remove_sandbox(&sandbox).await.unwrap();
@@ -293,7 +294,7 @@ async fn only_one_process_can_use_a_data_directory() {
         let lock = fixture.dir.path().join("runtime/lock");
         move || std::fs::File::options().write(true).open(lock).unwrap().try_lock()
     });
-    assert!(second.await.unwrap().is_err());
+    assert!(matches!(second.await.unwrap(), Err(std::fs::TryLockError::WouldBlock)));
 }
 
 #[tokio::test]

@@ -253,7 +253,10 @@ fn no_entry_of_an_archive_leads_out_of_its_layer() {
     assert!(error.to_string().contains("points outside the layer"), "{error}");
 
     let through_link = LayerBuilder::default().symbolic_link("way", target).unwrap().file("way/new", b"x", 0o644).unwrap();
-    assert!(test.load_layers(vec![through_link]).is_err(), "a link to nowhere in the layer is not followed");
+    assert!(
+        matches!(test.load_layers(vec![through_link]), Err(ImageError::Layer { .. })),
+        "a link to nowhere in the layer is not followed"
+    );
 
     let relative_link = LayerBuilder::default()
         .symbolic_link("way", "../../../../../../../../../../..")
@@ -263,10 +266,10 @@ fn no_entry_of_an_archive_leads_out_of_its_layer() {
     test.load_layers(vec![relative_link]).unwrap();
 
     let hard = LayerBuilder::default().hard_link("copy", &format!("{target}/victim")).unwrap();
-    assert!(test.load_layers(vec![hard]).is_err());
+    assert!(matches!(test.load_layers(vec![hard]), Err(ImageError::Layer { .. })));
     let hard_through_link =
         LayerBuilder::default().symbolic_link("way", target).unwrap().hard_link("copy", "way/victim").unwrap();
-    assert!(test.load_layers(vec![hard_through_link]).is_err());
+    assert!(matches!(test.load_layers(vec![hard_through_link]), Err(ImageError::Layer { .. })));
 
     let overwrite = LayerBuilder::default()
         .symbolic_link("victim", &format!("{target}/victim"))
@@ -276,12 +279,13 @@ fn no_entry_of_an_archive_leads_out_of_its_layer() {
     test.load_layers(vec![overwrite]).unwrap();
 
     let removal = LayerBuilder::default().symbolic_link("way", target).unwrap().whiteout("way/victim").unwrap();
-    assert!(test.load_layers(vec![removal]).is_err());
+    assert!(matches!(test.load_layers(vec![removal]), Err(ImageError::Layer { .. })));
 
     let mut device = header(EntryType::Char);
     device.set_device_major(0).unwrap();
     device.set_device_minor(0).unwrap();
-    assert!(test.load_layers(vec![LayerBuilder::default().raw("null", device, &[]).unwrap()]).is_err());
+    let whiteout_device = LayerBuilder::default().raw("null", device, &[]).unwrap();
+    assert!(matches!(test.load_layers(vec![whiteout_device]), Err(ImageError::Layer { .. })));
 
     assert_eq!(std::fs::read_to_string(outside.join("victim")).unwrap(), "intact");
     assert_eq!(std::fs::read_dir(&outside).unwrap().count(), 1);
@@ -299,7 +303,10 @@ fn content_with_a_wrong_digest_is_refused() {
         let mut changed = original.clone();
         *changed.last_mut().unwrap() ^= 1;
         std::fs::write(blob.path(), &changed).unwrap();
-        assert!(test.store.load(&test.file("layout"), "app").is_err(), "{:?}", blob.file_name());
+        // A damaged layer may fail to decompress before its digest is checked.
+        let loaded = test.store.load(&test.file("layout"), "app");
+        let is_refused = matches!(loaded, Err(ImageError::Invalid(_) | ImageError::Io { .. } | ImageError::Layer { .. }));
+        assert!(is_refused, "{:?}", blob.file_name());
         std::fs::write(blob.path(), &original).unwrap();
     }
     assert!(test.store.list().unwrap().is_empty());
@@ -307,7 +314,7 @@ fn content_with_a_wrong_digest_is_refused() {
     let refused = test.store.load(&test.file("text"), "app").unwrap_err().to_string();
     assert!(refused.starts_with("it is not an image archive"), "{refused}");
     std::fs::write(test.file("empty"), "").unwrap();
-    assert!(test.store.load(&test.file("empty"), "app").is_err());
+    assert!(matches!(test.store.load(&test.file("empty"), "app"), Err(ImageError::Invalid(_) | ImageError::Io { .. })));
     test.store.load(&test.file("layout"), "app").unwrap();
 }
 
@@ -334,7 +341,7 @@ fn layers_are_deleted_when_no_image_or_container_uses_them() {
     other_node.retain_uses(&Default::default()).unwrap();
     test.store.remove("two").unwrap();
     assert_eq!(layers(), 0);
-    assert!(test.store.add_use("late", &two.id).is_err());
+    assert!(matches!(test.store.add_use("late", &two.id), Err(ImageError::Invalid(_))));
 }
 
 #[test]
@@ -384,7 +391,7 @@ fn a_store_in_a_newer_format_is_refused_and_not_changed() {
     let index = test.file("store/index.json");
     std::fs::write(&index, r#"{"format":99,"images":{}}"#).unwrap();
     assert!(matches!(ImageStore::open(&test.file("store"), "node-1"), Err(ImageError::Format { found: 99, .. })));
-    assert!(test.store.load(&test.file("missing"), "x").is_err());
+    assert!(matches!(test.store.load(&test.file("missing"), "x"), Err(ImageError::Io { .. })));
     assert_eq!(std::fs::read_to_string(&index).unwrap(), r#"{"format":99,"images":{}}"#);
 }
 

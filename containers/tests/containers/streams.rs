@@ -144,7 +144,8 @@ async fn a_command_may_have_a_terminal_whose_size_changes() {
 #[tokio::test]
 async fn attached_clients_share_a_container_with_its_log_after_an_agents_restart() {
     let mut wanted = container("main", "echo start; cat; echo end");
-    (wanted.stdin, wanted.stdin_once) = (true, true);
+    wanted.stdin = true;
+    wanted.stdin_once = true;
     let pod = Pod::start(&wanted).await.restart_agent().await;
     pod.wait_for_log("start").await;
     let watcher = pod.attach(OUTPUT).await;
@@ -172,7 +173,8 @@ async fn attached_clients_learn_at_once_of_the_containers_exit() {
 #[tokio::test]
 async fn the_input_of_a_container_stays_open_for_the_next_client() {
     let mut wanted = container("main", "while read line; do echo \"got $line\"; done; echo end");
-    (wanted.stdin, wanted.tty) = (true, true);
+    wanted.stdin = true;
+    wanted.tty = true;
     let pod = Pod::start(&wanted).await;
     for line in ["one", "two"] {
         let mut user = pod.attach(TERMINAL).await;

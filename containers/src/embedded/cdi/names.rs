@@ -37,8 +37,11 @@ pub fn is_device(text: &str) -> bool {
 
 /// Letters and digits, with `punctuation` only between them.
 fn is_word(text: &str, punctuation: &str) -> bool {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric();
-    text.starts_with(is_plain)
-        && text.ends_with(is_plain)
-        && text.chars().all(|letter| is_plain(letter) || punctuation.contains(letter))
+    text.starts_with(is_alphanumeric)
+        && text.ends_with(is_alphanumeric)
+        && text.chars().all(|letter| is_alphanumeric(letter) || punctuation.contains(letter))
+}
+
+fn is_alphanumeric(letter: char) -> bool {
+    letter.is_ascii_alphanumeric()
 }

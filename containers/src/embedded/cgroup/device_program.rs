@@ -51,20 +51,23 @@ impl fmt::Display for Permission {
 }
 
 pub fn compile(allowed: &[&Permission]) -> Vec<Instruction> {
-    let load = |register: u8, offset| Instruction { code: LOAD_32_BITS, registers: ARGUMENT << 4 | register, offset, value: 0 };
     let mut program = vec![
-        load(KIND, 0),
+        load_argument(KIND, 0),
         with_value(AND, KIND, 0xffff),
-        load(ACCESS, 0),
+        load_argument(ACCESS, 0),
         with_value(SHIFT_RIGHT, ACCESS, 16),
-        load(MAJOR, 4),
-        load(MINOR, 8),
+        load_argument(MAJOR, 4),
+        load_argument(MINOR, 8),
     ];
     for permission in allowed {
         program.extend(allow(permission));
     }
     program.extend(return_value(0));
     program
+}
+
+fn load_argument(register: u8, offset: i16) -> Instruction {
+    Instruction { code: LOAD_32_BITS, registers: ARGUMENT << 4 | register, offset, value: 0 }
 }
 
 /// Each check that fails jumps to the first instruction after these.

@@ -98,22 +98,24 @@ pub fn hierarchies() -> io::Result<&'static [Hierarchy]> {
 
 /// The cgroup hierarchies below `/sys/fs/cgroup`, from the text of `mountinfo` (proc_pid_mountinfo(5)).
 fn parse_mounts(mountinfo: &str) -> Vec<Hierarchy> {
-    let parse = |line: &str| {
-        let (mount, file_system) = line.split_once(" - ")?;
-        let mount_point = PathBuf::from(mount.split(' ').nth(4)?);
-        let mut fields = file_system.split(' ');
-        let version = match fields.next()? {
-            "cgroup2" => Version::V2,
-            "cgroup" => Version::V1(fields.nth(1)?.split(',').map(str::to_owned).collect()),
-            _ => return None,
-        };
-        mount_point.starts_with(MOUNT_POINT).then_some(Hierarchy { mount_point, version })
-    };
-    let mut found: Vec<Hierarchy> = mountinfo.lines().filter_map(parse).collect();
+    let mut found: Vec<Hierarchy> = mountinfo.lines().filter_map(parse_mount).collect();
     // A hierarchy is listed again if a second `/sys` lies over the first.
     found.sort_by(|one, other| one.mount_point.cmp(&other.mount_point));
     found.dedup_by(|one, other| one.mount_point == other.mount_point);
     found
+}
+
+/// Parses a line of `mountinfo`. `None` if it is not one of the machine's cgroup hierarchies.
+fn parse_mount(line: &str) -> Option<Hierarchy> {
+    let (mount, file_system) = line.split_once(" - ")?;
+    let mount_point = PathBuf::from(mount.split(' ').nth(4)?);
+    let mut fields = file_system.split(' ');
+    let version = match fields.next()? {
+        "cgroup2" => Version::V2,
+        "cgroup" => Version::V1(fields.nth(1)?.split(',').map(str::to_owned).collect()),
+        _ => return None,
+    };
+    mount_point.starts_with(MOUNT_POINT).then_some(Hierarchy { mount_point, version })
 }
 
 #[cfg(test)]

@@ -52,11 +52,10 @@ pub fn set_limit(path: &Path, limit: Limit) -> io::Result<()> {
 
 /// Sets all limits of a new container. Like the kubelet's by default, it gets no swap, and is killed as a whole.
 pub fn set_container_limits(path: &Path, resources: &ContainerResources) -> io::Result<()> {
-    let positive = |amount: Option<i64>| amount.filter(|amount| *amount > 0);
     let limits = [
-        positive(resources.cpu_quota_us).map(Limit::CpuQuotaUs),
-        positive(resources.memory_limit_bytes).map(Limit::MemoryBytes),
-        positive(resources.pids_limit).map(Limit::Processes),
+        if_positive(resources.cpu_quota_us).map(Limit::CpuQuotaUs),
+        if_positive(resources.memory_limit_bytes).map(Limit::MemoryBytes),
+        if_positive(resources.pids_limit).map(Limit::Processes),
         resources.cpu_shares.filter(|shares| *shares > 0).map(Limit::CpuShares),
         Some(Limit::NoSwap),
         Some(Limit::KillTogether),
@@ -71,6 +70,10 @@ pub fn set_container_limits(path: &Path, resources: &ContainerResources) -> io::
         }
     }
     Ok(())
+}
+
+fn if_positive(amount: Option<i64>) -> Option<i64> {
+    amount.filter(|amount| *amount > 0)
 }
 
 /// Changes a limit of a container's cgroup. Returns `false` if the cgroup is gone, or no hierarchy has the limit.
@@ -102,10 +105,13 @@ fn write_if_exists(file: &Path, text: &str) -> io::Result<bool> {
     if !file.exists() {
         return Ok(false);
     }
-    let failed = |error: io::Error| {
-        io::Error::new(error.kind(), format!("writing {text} to {}: {error}", file.file_name().unwrap_or_default().display()))
-    };
-    fs::write(file, text).map(|()| true).map_err(failed)
+    match fs::write(file, text) {
+        Ok(()) => Ok(true),
+        Err(error) => {
+            let name = file.file_name().unwrap_or_default().display();
+            Err(io::Error::new(error.kind(), format!("writing {text} to {name}: {error}")))
+        }
+    }
 }
 
 /// The file of a limit and the text to write. `None` if the hierarchy does not have the controller.

@@ -39,8 +39,15 @@ pub fn create(path: &Path) -> io::Result<()> {
 
 /// The name of each v1 hierarchy's mount point, with the cgroup's directory in it.
 pub fn v1_dirs(path: &Path) -> io::Result<Vec<(String, PathBuf)>> {
-    let named = |hierarchy: &Hierarchy| Some((hierarchy.mount_point.file_name()?.to_str()?.to_owned(), hierarchy.dir(path)));
-    Ok(hierarchies()?.iter().filter(|hierarchy| hierarchy.version != Version::V2).filter_map(named).collect())
+    Ok(hierarchies()?
+        .iter()
+        .filter(|hierarchy| hierarchy.version != Version::V2)
+        .filter_map(|hierarchy| name_and_dir(path, hierarchy))
+        .collect())
+}
+
+fn name_and_dir(path: &Path, hierarchy: &Hierarchy) -> Option<(String, PathBuf)> {
+    Some((hierarchy.mount_point.file_name()?.to_str()?.to_owned(), hierarchy.dir(path)))
 }
 
 /// Moves this process, which must have one thread, into a cgroup that exists.
@@ -107,16 +114,17 @@ pub fn remove_if_empty(path: &Path) -> io::Result<()> {
 /// How many processes of the cgroup the kernel has killed for lack of memory.
 pub fn count_oom_kills(path: &Path) -> u64 {
     let Ok(hierarchies) = hierarchies() else { return 0 };
-    let count = |hierarchy: &Hierarchy| {
-        let file = match &hierarchy.version {
-            Version::V1(_) if hierarchy.has_v1_controller("memory") => "memory.oom_control",
-            Version::V1(_) => return None,
-            Version::V2 => "memory.events",
-        };
-        let text = fs::read_to_string(hierarchy.dir(path).join(file)).ok()?;
-        text.lines().find_map(|line| line.strip_prefix("oom_kill ")?.trim().parse::<u64>().ok())
+    hierarchies.iter().filter_map(|hierarchy| oom_kills_in(hierarchy, path)).max().unwrap_or(0)
+}
+
+fn oom_kills_in(hierarchy: &Hierarchy, path: &Path) -> Option<u64> {
+    let file = match &hierarchy.version {
+        Version::V1(_) if hierarchy.has_v1_controller("memory") => "memory.oom_control",
+        Version::V1(_) => return None,
+        Version::V2 => "memory.events",
     };
-    hierarchies.iter().filter_map(count).max().unwrap_or(0)
+    let text = fs::read_to_string(hierarchy.dir(path).join(file)).ok()?;
+    text.lines().find_map(|line| line.strip_prefix("oom_kill ")?.trim().parse::<u64>().ok())
 }
 
 fn existing_dirs(path: &Path) -> io::Result<Vec<PathBuf>> {

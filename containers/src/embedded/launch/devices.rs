@@ -12,7 +12,7 @@ use nix::{
 use super::config::{Configuration, Device};
 use crate::embedded::{
     failure::{LaunchContext, LaunchError},
-    in_root::{Kind, Root},
+    in_root::{FileKind, Root},
 };
 
 /// The character devices that every container has, with their numbers (runtime specification, "Default Devices").
@@ -61,8 +61,9 @@ pub fn create(configuration: &Configuration, root: &Root) -> Result<(), LaunchEr
 }
 
 fn create_node(configuration: &Configuration, root: &Root, device: &Device) -> io::Result<()> {
-    let (parent, name) = device.path.parent().zip(device.path.file_name()).ok_or(Errno::EINVAL)?;
-    let dir = root.create(parent, Kind::Directory)?;
+    let parent = device.path.parent().ok_or(Errno::EINVAL)?;
+    let name = device.path.file_name().ok_or(Errno::EINVAL)?;
+    let dir = root.create(parent, FileKind::Directory)?;
     let kind = if device.kind == 'b' { SFlag::S_IFBLK } else { SFlag::S_IFCHR };
     let mask = umask(Mode::empty());
     let made = mknodat(&dir, name, kind, Mode::from_bits_truncate(device.file_mode), makedev(device.major, device.minor));

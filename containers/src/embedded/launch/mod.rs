@@ -34,7 +34,7 @@ use super::{
     child::{self, Report},
     failure::{LaunchContext, LaunchError},
     file_owner::creating_files_as,
-    in_root::{Kind, Root},
+    in_root::{FileKind, Root},
     kernel,
     state::ContainerDir,
 };
@@ -42,17 +42,13 @@ use super::{
 /// Starts the first process of a container. Its root is mounted in the bundle, and its cgroup exists.
 pub fn start(configuration: &Configuration, bundle: &ContainerDir, streams: InnerStreams) -> Result<Pid, LaunchError> {
     let command = Command::new(configuration)?;
-    let namespaces = &configuration.linux.namespaces;
-    let existing = |kind: NamespaceKind| {
-        let path = namespaces.iter().find(|namespace| namespace.kind == kind).and_then(|namespace| namespace.path.as_deref());
-        path.map(open_namespace).transpose()
-    };
-    let processes = match existing(NamespaceKind::Pid)? {
+
+    let processes = match open_existing_namespace(configuration, NamespaceKind::Pid)? {
         Some(namespace) => Processes::Of(namespace),
         None if configuration.has_namespace(NamespaceKind::Pid) => Processes::New,
         None => Processes::OfMachine,
     };
-    let users = existing(NamespaceKind::User)?;
+    let users = open_existing_namespace(configuration, NamespaceKind::User)?;
     fork_among(&processes, |report| {
         cgroup::enter(&configuration.linux.cgroups_path).step("enter the container's cgroup")?;
         prepare_process(configuration)?;
@@ -64,7 +60,7 @@ pub fn start(configuration: &Configuration, bundle: &ContainerDir, streams: Inne
         let root = creating_files_as(owner, || {
             let root = root::build(configuration, &bundle.root())?;
             let directory = &configuration.process.cwd;
-            root.create(directory, Kind::Directory).step(format_args!("create the working directory {directory:?}"))?;
+            root.create(directory, FileKind::Directory).step(format_args!("create the working directory {directory:?}"))?;
             streams.connect(configuration, &root, streams::Console::Mount)?;
             Ok(root)
         })?;
@@ -82,15 +78,22 @@ pub fn start(configuration: &Configuration, bundle: &ContainerDir, streams: Inne
     })
 }
 
+/// Opens the namespace that the container joins. `None` if the configuration names no path for this kind.
+fn open_existing_namespace(configuration: &Configuration, kind: NamespaceKind) -> Result<Option<File>, LaunchError> {
+    let namespaces = &configuration.linux.namespaces;
+    let path = namespaces.iter().find(|namespace| namespace.kind == kind).and_then(|namespace| namespace.path.as_deref());
+    path.map(open_namespace).transpose()
+}
+
 /// Starts another process in the container whose first process is `first`.
 pub fn exec(configuration: &Configuration, first: i32, streams: InnerStreams) -> Result<Pid, LaunchError> {
     let command = Command::new(configuration)?;
-    let of_container = |name: &str| open_namespace(Path::new(&format!("/proc/{first}/ns/{name}")));
-    let if_own = |kind, name| configuration.has_namespace(kind).then(|| of_container(name)).transpose();
-    let mounts = of_container("mnt")?;
-    let cgroups = if_own(NamespaceKind::Cgroup, "cgroup")?;
-    let users = if_own(NamespaceKind::User, "user")?;
-    fork_among(&Processes::Of(of_container("pid")?), |report| {
+
+    let mounts = open_namespace_of(first, "mnt")?;
+    let cgroups =
+        if configuration.has_namespace(NamespaceKind::Cgroup) { Some(open_namespace_of(first, "cgroup")?) } else { None };
+    let users = if configuration.has_namespace(NamespaceKind::User) { Some(open_namespace_of(first, "user")?) } else { None };
+    fork_among(&Processes::Of(open_namespace_of(first, "pid")?), |report| {
         cgroup::enter_beside(&configuration.linux.cgroups_path, first).step("enter the container's cgroup")?;
         prepare_process(configuration)?;
         apply_app_armor(configuration)?;
@@ -159,4 +162,8 @@ fn own_root() -> Result<Root, LaunchError> {
 fn enter_working_directory(configuration: &Configuration) -> Result<(), LaunchError> {
     let directory = &configuration.process.cwd;
     own_root()?.find(directory).and_then(fchdir).step(format_args!("enter the working directory {directory:?}"))
+}
+
+fn open_namespace_of(process: i32, name: &str) -> Result<File, LaunchError> {
+    open_namespace(Path::new(&format!("/proc/{process}/ns/{name}")))
 }

@@ -18,7 +18,7 @@ use crate::{
     embedded::{
         cgroup,
         failure::{LaunchContext, LaunchError},
-        in_root::{Kind, Root},
+        in_root::{FileKind, Root},
         mount::{self, Options},
     },
     files::descriptor,
@@ -56,23 +56,28 @@ pub fn seal_and_enter(configuration: &Configuration, root: Root) -> Result<(), L
     }
     let null = mount::open_path(Path::new("/dev/null")).step("open /dev/null")?;
     for path in &configuration.linux.masked_paths {
-        let mask = |target: &OwnedFd| match Kind::of(target)? {
-            Kind::Directory => mount::new_file_system("tmpfs", target, MsFlags::MS_RDONLY, ""),
-            Kind::File => mount::bind(&null, target, MsFlags::empty()),
-        };
-        if_exists(&root, path, mask).step(format_args!("hide {path:?}"))?;
+        if_exists(&root, path, |target| mask(target, &null)).step(format_args!("hide {path:?}"))?;
     }
     if configuration.root.readonly {
         mount::add_flags(&root.0, MsFlags::MS_RDONLY).step("make the root read-only")?;
     }
-    let enter = || {
-        fchdir(&root.0)?;
-        // The old root lies on top of the new one afterwards (pivot_root(2), "Notes").
-        pivot_root(".", ".")?;
-        umount2(".", MntFlags::MNT_DETACH)?;
-        chdir("/")
-    };
-    enter().step("enter the container's root")
+    pivot_into(&root).step("enter the container's root")
+}
+
+fn pivot_into(root: &Root) -> nix::Result<()> {
+    fchdir(&root.0)?;
+    // The old root lies on top of the new one afterwards (pivot_root(2), "Notes").
+    pivot_root(".", ".")?;
+    umount2(".", MntFlags::MNT_DETACH)?;
+    chdir("/")
+}
+
+/// Hides a directory under an empty file system, and a file under `/dev/null`.
+fn mask(target: &OwnedFd, null: &OwnedFd) -> io::Result<()> {
+    match FileKind::of(target)? {
+        FileKind::Directory => mount::new_file_system("tmpfs", target, MsFlags::MS_RDONLY, ""),
+        FileKind::File => mount::bind(null, target, MsFlags::empty()),
+    }
 }
 
 fn describe(wanted: &Mount) -> String {
@@ -87,43 +92,54 @@ fn if_exists(root: &Root, path: &Path, change: impl FnOnce(&OwnedFd) -> io::Resu
     }
 }
 
-fn mount_point(root: &Root, path: &Path, kind: Kind) -> io::Result<OwnedFd> {
+fn mount_point(root: &Root, path: &Path, kind: FileKind) -> io::Result<OwnedFd> {
     let target = root.create(path, kind)?;
-    let identity = |file: &OwnedFd| fstat(file).map(|status| (status.st_dev, status.st_ino));
-    if identity(&target)? == identity(&root.0)? {
+    if device_and_inode(&target)? == device_and_inode(&root.0)? {
         return Err(io::Error::other("nothing can be mounted over the container's root"));
     }
-    match (kind, Kind::of(&target)?) {
-        (Kind::File, Kind::Directory) => Err(io::Error::other("not a directory: a file cannot be mounted over a directory")),
-        (Kind::Directory, Kind::File) => Err(io::Error::other("not a directory: a directory cannot be mounted over a file")),
+    match (kind, FileKind::of(&target)?) {
+        (FileKind::File, FileKind::Directory) => {
+            Err(io::Error::other("not a directory: a file cannot be mounted over a directory"))
+        }
+        (FileKind::Directory, FileKind::File) => {
+            Err(io::Error::other("not a directory: a directory cannot be mounted over a file"))
+        }
         _ => Ok(target),
     }
 }
 
+fn device_and_inode(file: &OwnedFd) -> nix::Result<(libc::dev_t, libc::ino_t)> {
+    fstat(file).map(|status| (status.st_dev, status.st_ino))
+}
+
 fn attach_tree(root: &Root, tree: &OwnedFd, destination: &Path, options: &Options) -> io::Result<()> {
-    mount::attach(tree, &mount_point(root, destination, Kind::of(tree)?)?)?;
+    mount::attach(tree, &mount_point(root, destination, FileKind::of(tree)?)?)?;
     mount::change(&descriptor(tree), MsFlags::MS_REC | options.propagation)?;
     mount::add_flags(tree, options.flags)
 }
 
 fn mount_file_system(configuration: &Configuration, root: &Root, wanted: &Mount, options: &Options) -> io::Result<()> {
-    let target = mount_point(root, &wanted.destination, Kind::Directory)?;
+    let target = mount_point(root, &wanted.destination, FileKind::Directory)?;
     // A volume could redirect a link later, and the paths that are hidden would no longer be the real ones (CVE-2019-19921).
     let has_masks = wanted.kind == "proc" || wanted.kind == "sysfs";
     if has_masks && root.open(&wanted.destination, OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_DIRECTORY).is_err() {
         return Err(io::Error::other("the path is a symbolic link in the image, but must be a directory"));
     }
-    let on_machine = |option: &String| match option.strip_prefix("gid=").and_then(|group| group.parse().ok()) {
-        Some(group) => format!("gid={}", configuration.id_on_machine(group)),
-        None => option.clone(),
-    };
-    let data: Vec<String> = options.data.iter().map(on_machine).collect();
+    let data: Vec<String> = options.data.iter().map(|option| with_group_on_machine(configuration, option)).collect();
     mount::new_file_system(&wanted.kind, &target, options.flags, &data.join(","))
+}
+
+/// Translates the group in a mount option `gid=…` from the pod's user namespace to the machine's.
+fn with_group_on_machine(configuration: &Configuration, option: &str) -> String {
+    match option.strip_prefix("gid=").and_then(|group| group.parse().ok()) {
+        Some(group) => format!("gid={}", configuration.id_on_machine(group)),
+        None => option.to_owned(),
+    }
 }
 
 /// Shows the container its own cgroups. Java, Go and others size their heaps and thread pools by them.
 fn mount_cgroups(configuration: &Configuration, root: &Root, destination: &Path, flags: MsFlags) -> io::Result<()> {
-    let target = mount_point(root, destination, Kind::Directory)?;
+    let target = mount_point(root, destination, FileKind::Directory)?;
     if configuration.has_namespace(NamespaceKind::Cgroup) {
         return mount::new_file_system("cgroup2", &target, flags, "");
     }
@@ -136,7 +152,7 @@ fn mount_cgroups(configuration: &Configuration, root: &Root, destination: &Path,
     let hierarchies = root.find(destination)?;
     // A program that found the v2 hierarchy of a hybrid machine would look for its limits there.
     for (name, own) in cgroup::v1_dirs(&configuration.linux.cgroups_path)? {
-        mount::bind(&mount::open_path(&own)?, &root.create(&destination.join(&name), Kind::Directory)?, flags)?;
+        mount::bind(&mount::open_path(&own)?, &root.create(&destination.join(&name), FileKind::Directory)?, flags)?;
         // A hierarchy `cpu,cpuacct` is also found as `cpu`.
         for controller in name.split(',').filter(|controller| *controller != name) {
             symlinkat(name.as_str(), &hierarchies, controller)?;

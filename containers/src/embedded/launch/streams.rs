@@ -25,7 +25,7 @@ use rustix::{
 use super::{config::Configuration, devices};
 use crate::embedded::{
     failure::{LaunchContext, LaunchError},
-    in_root::{Kind, Root},
+    in_root::{FileKind, Root},
     mount,
 };
 
@@ -52,14 +52,15 @@ impl InnerStreams {
         let owner = Uid::from_raw(configuration.id_on_machine(configuration.process.user.uid));
         let terminal = open_terminal(root, owner, socket).step("create a terminal")?;
         if console == Console::Mount && !devices::is_a_volume(configuration) {
-            let bind = || {
-                let target = root.create(Path::new("/dev/console"), Kind::File)?;
-                mount::bind(&terminal, &target, MsFlags::empty())
-            };
-            bind().step("mount the terminal at /dev/console")?;
+            bind_console(root, &terminal).step("mount the terminal at /dev/console")?;
         }
         use_as_streams(&terminal, &terminal, &terminal)
     }
+}
+
+fn bind_console(root: &Root, terminal: &OwnedFd) -> std::io::Result<()> {
+    let target = root.create(Path::new("/dev/console"), FileKind::File)?;
+    mount::bind(terminal, &target, MsFlags::empty())
 }
 
 fn use_as_streams(stdin: &OwnedFd, stdout: &OwnedFd, stderr: &OwnedFd) -> Result<(), LaunchError> {

@@ -28,18 +28,24 @@ pub fn filters_by_architecture(
     action: &SeccompAction,
     otherwise: &SeccompAction,
 ) -> Result<Vec<BpfProgram>, SeccompError> {
-    let number = |name: &str| syscalls::x86_64::Sysno::from_str(name).ok().map(|call| i64::from(call.id()));
-    let mut filter_64_bits = filter(calls, number, action, otherwise)?;
+    let mut filter_64_bits = filter(calls, number_64_bits, action, otherwise)?;
     filter_64_bits.splice(OTHER_ARCHITECTURES + 1..OTHER_ARCHITECTURES + 1, REFUSE_X32);
     if !profile.architectures().iter().flatten().any(|architecture| *architecture == Arch::ScmpArchX86) {
         return Ok(vec![filter_64_bits]);
     }
-    let number = |name: &str| syscalls::x86::Sysno::from_str(name).ok().map(|call| i64::from(call.id()));
-    let mut filter_32_bits = filter(calls, number, action, otherwise)?;
+    let mut filter_32_bits = filter(calls, number_32_bits, action, otherwise)?;
     filter_32_bits[ARCHITECTURE].k = I386;
     // Each of the two filters allows everything to the programs of the other.
     for filter in [&mut filter_64_bits, &mut filter_32_bits] {
         filter[OTHER_ARCHITECTURES].k = libc::SECCOMP_RET_ALLOW;
     }
     Ok(vec![filter_32_bits, filter_64_bits])
+}
+
+fn number_32_bits(name: &str) -> Option<i64> {
+    syscalls::x86::Sysno::from_str(name).ok().map(|call| i64::from(call.id()))
+}
+
+fn number_64_bits(name: &str) -> Option<i64> {
+    syscalls::x86_64::Sysno::from_str(name).ok().map(|call| i64::from(call.id()))
 }

@@ -1,7 +1,8 @@
 //! A client that is attached to a container, and gets a copy of its output.
 //!
-//! The container waits for a client that does not read, but not for long. A client that writes the input, and so uses the container
-//! like a terminal, must only read on. One that only watches must catch up, so that it does not slow the container down for ever.
+//! The container waits for a client that does not read, but not for long. A client that writes the input, and so uses the
+//! container like a terminal, must only read on. One that only watches must catch up, so that it does not slow the container down
+//! for ever.
 
 use std::{
     io,
@@ -22,7 +23,8 @@ use rustix::io::ioctl_fionread;
 
 use super::{super::protocol::Response, log_file::Stream, response::respond};
 
-/// How far behind a client may be that only watches, before it delays the container. Also the largest pipe that the kernel allows without a setting.
+/// How far behind a client may be that only watches, before it delays the container. Also the largest pipe that the kernel allows
+/// without a setting.
 const WATCHER_PIPE_BYTES: i32 = 1 << 20;
 /// How long a container waits for a client: until it reads something, or until it has caught up.
 const STALL_LIMIT: SignedDuration = SignedDuration::from_secs(5);
@@ -54,7 +56,7 @@ struct Output {
 
 /// What the client has done to its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum ClientEvent {
     InputEnded,
     Detached,
 }
@@ -93,7 +95,7 @@ impl Attachment {
     }
 
     /// Checks the connection without waiting.
-    pub fn change(&mut self) -> Option<Change> {
+    pub fn change(&mut self) -> Option<ClientEvent> {
         let mut descriptors = [PollFd::new(self.connection.as_fd(), self.connection_events())];
         let events = match poll(&mut descriptors, PollTimeout::ZERO) {
             Ok(0) | Err(Errno::EINTR) => return None,
@@ -102,9 +104,9 @@ impl Attachment {
         };
         if self.input == Input::Open && !events.intersects(PollFlags::POLLHUP | PollFlags::POLLERR) {
             self.input = Input::Ended;
-            return Some(Change::InputEnded);
+            return Some(ClientEvent::InputEnded);
         }
-        Some(Change::Detached)
+        Some(ClientEvent::Detached)
     }
 
     /// Gives the client new output of the container.
@@ -225,13 +227,13 @@ mod tests {
         let (mut user, connection, _output) = attach(Input::Open);
         assert_eq!(user.change(), None);
         connection.shutdown(std::net::Shutdown::Write).unwrap();
-        assert_eq!((user.change(), user.input()), (Some(Change::InputEnded), Input::Ended));
+        assert_eq!((user.change(), user.input()), (Some(ClientEvent::InputEnded), Input::Ended));
         assert_eq!(user.change(), None);
         drop(connection);
-        assert_eq!(user.change(), Some(Change::Detached));
+        assert_eq!(user.change(), Some(ClientEvent::Detached));
 
         let (mut watcher, connection, _output) = attach(Input::None);
         connection.shutdown(std::net::Shutdown::Write).unwrap();
-        assert_eq!(watcher.change(), Some(Change::Detached));
+        assert_eq!(watcher.change(), Some(ClientEvent::Detached));
     }
 }

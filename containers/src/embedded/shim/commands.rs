@@ -48,8 +48,7 @@ impl Commands {
     /// something else than its streams would never end otherwise. One that must go on can ignore the signal (nohup(1)).
     pub fn hang_up(&mut self) {
         for command in &mut self.0 {
-            let has_left = |client: &UnixStream| matches!(poll(&mut [until_closed(client)], PollTimeout::ZERO), Ok(1..));
-            if command.client.as_ref().is_some_and(has_left) {
+            if command.client.as_ref().is_some_and(has_disconnected) {
                 command.client = None;
                 command.signal(Signal::SIGHUP);
             }
@@ -90,6 +89,10 @@ impl Commands {
         }
         true
     }
+}
+
+fn has_disconnected(client: &UnixStream) -> bool {
+    matches!(poll(&mut [until_closed(client)], PollTimeout::ZERO), Ok(1..))
 }
 
 impl Command {

@@ -40,10 +40,9 @@ pub fn configuration(pod: &Pod, shim: &ShimRecord, record: &ContainerRecord, roo
     {
         return Err(LaunchError::IdNotMapped { id: *id, mapped: ids.length });
     }
-    let existing = |path: PathBuf| path.exists().then_some(path);
     let files = SandboxFiles {
-        resolv_conf: existing(pod.dir.resolv_conf()),
-        hostname: existing(pod.dir.hostname()),
+        resolv_conf: if_exists(pod.dir.resolv_conf()),
+        hostname: if_exists(pod.dir.hostname()),
         shared_memory: if pod.sandbox.config.host_ipc { PathBuf::from("/dev/shm") } else { pod.dir.shared_memory() },
     };
     // In a user namespace, "privileged" does not reach the machine.
@@ -61,6 +60,10 @@ pub fn configuration(pod: &Pod, shim: &ShimRecord, record: &ContainerRecord, roo
         configuration["linux"]["seccomp"] = json!(profile);
     }
     Ok(configuration)
+}
+
+fn if_exists(path: PathBuf) -> Option<PathBuf> {
+    path.exists().then_some(path)
 }
 
 fn seccomp_profile(pod: &Pod, record: &ContainerRecord, configuration: &Value) -> Result<Option<LinuxSeccomp>, LaunchError> {

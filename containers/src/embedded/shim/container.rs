@@ -43,23 +43,26 @@ pub fn start(pod: &Pod, shim: &ShimRecord, record: &ContainerRecord) -> Result<S
     let written = prepare(pod, shim, record, &mut files)?;
     fs::write(bundle.configuration(), written.to_string()).step("write config.json")?;
     let configuration = parse(&written)?;
-    let set_limits = || cgroup::set_container_limits(&record.cgroup, &record.config.resources).step("set the container's limits");
     let options = StreamOptions { stdin: record.config.stdin, stdout: true, stderr: true, tty: record.config.tty };
     with_streams(&configuration, options, |stdio| match Handler::of(pod, &record.id) {
         Some(handler) => {
             let process = handler.create(stdio.take_pipes())?;
             // A handler may have another formula for weights, and would not set the defaults of cgroup v2.
-            set_limits()?;
+            set_limits(record)?;
             handler.start()?;
             Ok(process)
         }
         None => {
             cgroup::create(&record.cgroup).step("create the container's cgroup")?;
-            set_limits()?;
+            set_limits(record)?;
             cgroup::restrict_devices(&record.cgroup, &configuration.linux.resources.devices).step("restrict the devices")?;
             launch::start(&configuration, &bundle, stdio.take_inner().step("connect the standard streams")?)
         }
     })
+}
+
+fn set_limits(record: &ContainerRecord) -> Result<(), LaunchError> {
+    cgroup::set_container_limits(&record.cgroup, &record.config.resources).step("set the container's limits")
 }
 
 /// No descriptor of a directory of the machine stays open, as the container's process would inherit it until it executes.

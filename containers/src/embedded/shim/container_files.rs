@@ -24,7 +24,7 @@ use super::{
         edits::DeviceMount,
         failure::{LaunchContext, LaunchError},
         file_owner::creating_files_as,
-        in_root::{Kind, Root},
+        in_root::{FileKind, Root},
         kernel, mount, spec,
         state::{ContainerDir, ContainerRecord},
     },
@@ -101,13 +101,17 @@ impl<'a> ContainerFiles<'a> {
         if mount.kind != "bind" {
             return Ok(());
         }
-        let has = |wanted: &str| mount.options.iter().any(|option| option == wanted);
-        let propagation = match (has("rshared"), has("rslave")) {
+        let propagation = match (has_option(mount, "rshared"), has_option(mount, "rslave")) {
             (true, _) => MountPropagation::Bidirectional,
             (false, true) => MountPropagation::HostToContainer,
             (false, false) => MountPropagation::Private,
         };
-        let wanted = Mount { host_path: mount.source.clone(), propagation, recursive_read_only: has("rro"), ..Mount::default() };
+        let wanted = Mount {
+            host_path: mount.source.clone(),
+            propagation,
+            recursive_read_only: has_option(mount, "rro"),
+            ..Mount::default()
+        };
         // Unlike the directory of a volume, a missing file of a driver is not created.
         let source = fs::metadata(&mount.source).and_then(|_| self.source(&wanted));
         mount.source = source.step(format_args!("mount {:?} at {:?}", mount.source, mount.destination))?;
@@ -122,7 +126,7 @@ impl<'a> ContainerFiles<'a> {
     /// stays writable when the root is not.
     fn image_volume(&mut self, root: &Root, path: &Path) -> Result<PathBuf, LaunchError> {
         let action = format!("create the image's volume {path:?}");
-        let dir = creating_files_as(self.pod.id_on_machine(0), || root.create(path, Kind::Directory).step(&action))?;
+        let dir = creating_files_as(self.pod.id_on_machine(0), || root.create(path, FileKind::Directory).step(&action))?;
         mount::copy_tree(&dir).and_then(|tree| self.stage(&tree)).step(action)
     }
 
@@ -171,9 +175,13 @@ impl<'a> ContainerFiles<'a> {
         }
         self.staged += 1;
         let name = self.staged.to_string();
-        mount::attach(tree, &Root::new(&dir)?.create(Path::new(&name), Kind::of(tree)?)?)?;
+        mount::attach(tree, &Root::new(&dir)?.create(Path::new(&name), FileKind::of(tree)?)?)?;
         Ok(dir.join(name))
     }
+}
+
+fn has_option(mount: &DeviceMount, wanted: &str) -> bool {
+    mount.options.iter().any(|option| option == wanted)
 }
 
 impl Drop for ContainerFiles<'_> {

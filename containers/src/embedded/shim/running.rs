@@ -17,7 +17,7 @@ use super::{
         protocol::{Response, StreamKind},
         state::{ContainerRecord, RunRecord},
     },
-    attachment::{Attachment, Change, Input},
+    attachment::{Attachment, ClientEvent, Input},
     container::StartedProcess,
     log_file::{LineFormatter, LogFile, Stream},
     response::{respond, send_streams},
@@ -170,7 +170,7 @@ impl RunningContainer {
                     self.stdin = None;
                 }
                 // In all other cases the end of its input detaches a client, as in containerd.
-                if !ends_stdin || change == Change::Detached {
+                if !ends_stdin || change == ClientEvent::Detached {
                     continue;
                 }
             }

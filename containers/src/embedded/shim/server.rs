@@ -30,7 +30,7 @@ use super::{
         signals,
         state::{self, ContainerRecord, RunRecord, ShimRecord},
     },
-    attachment::{Attachment, Change},
+    attachment::{Attachment, ClientEvent},
     commands::{Commands, code_and_signal},
     container,
     log_file::LogFile,
@@ -158,7 +158,6 @@ impl Server {
             Ok(_) | Err(Errno::EINTR) => {}
             Err(error) => return Err(error.into()),
         }
-        let is_ready = |descriptor: &PollFd<'_>| descriptor.revents().is_some_and(|events| !events.is_empty());
         Ok(tokens.into_iter().zip(&descriptors).filter(|(_, descriptor)| is_ready(descriptor)).map(|(token, _)| token).collect())
     }
 
@@ -358,7 +357,7 @@ impl Server {
             attachment.flush(now);
             if !attachment.is_behind() {
                 attachment.close(&Response::Done);
-            } else if !attachment.is_too_slow(now) && attachment.change() != Some(Change::Detached) {
+            } else if !attachment.is_too_slow(now) && attachment.change() != Some(ClientEvent::Detached) {
                 self.leaving.push(attachment);
             }
         }
@@ -445,15 +444,22 @@ impl Server {
     }
 }
 
+fn is_ready(descriptor: &PollFd<'_>) -> bool {
+    descriptor.revents().is_some_and(|events| !events.is_empty())
+}
+
 /// Creates sockets in the pod's network namespace, as this process is in it. The agent connects them.
 fn send_sockets(mut client: UnixStream) {
-    let open = |family| socket(family, SockType::Stream, SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK, None);
-    match open(AddressFamily::Inet) {
+    match tcp_socket(AddressFamily::Inet) {
         Ok(first) => {
             // The kernel may have no IPv6.
-            let sockets: Vec<OwnedFd> = [first].into_iter().chain(open(AddressFamily::Inet6)).collect();
+            let sockets: Vec<OwnedFd> = [first].into_iter().chain(tcp_socket(AddressFamily::Inet6)).collect();
             respond_with(&mut client, &Response::Done, &sockets);
         }
         Err(error) => respond(client, &Response::Failed { message: error.desc().to_owned() }),
     }
+}
+
+fn tcp_socket(family: AddressFamily) -> nix::Result<OwnedFd> {
+    socket(family, SockType::Stream, SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK, None)
 }

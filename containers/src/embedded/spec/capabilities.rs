@@ -120,12 +120,11 @@ pub(super) fn capabilities(security: &ContainerSecurity, host: &HostInfo) -> Res
         return Ok(names.into_iter().map(|name| format!("CAP_{name}")).collect());
     }
     verify(security, host.filters_devices)?;
-    let is_all = |text: &String| text.eq_ignore_ascii_case("ALL");
     names.extend(DEFAULT_CAPABILITIES);
-    if security.add_capabilities.iter().any(is_all) {
+    if security.add_capabilities.iter().any(|text| is_all(text)) {
         names.extend(everything);
     }
-    if security.drop_capabilities.iter().any(is_all) {
+    if security.drop_capabilities.iter().any(|text| is_all(text)) {
         names.clear();
     }
     for text in security.add_capabilities.iter().filter(|text| !is_all(text)) {
@@ -138,4 +137,8 @@ pub(super) fn capabilities(security: &ContainerSecurity, host: &HostInfo) -> Res
         names.remove(CREATE_DEVICE_NODES);
     }
     Ok(names.into_iter().filter(is_available).map(|name| format!("CAP_{name}")).collect())
+}
+
+fn is_all(text: &str) -> bool {
+    text.eq_ignore_ascii_case("ALL")
 }

@@ -90,10 +90,9 @@ pub fn configuration(
         configuration["linux"]["gidMappings"] = mappings;
     }
     // Other OCI runtimes cut every mount off from the node unless the root says otherwise.
-    let has = |wanted| container.config.mounts.iter().any(|mount| mount.propagation == wanted);
-    if has(MountPropagation::Bidirectional) {
+    if has_propagation(container, MountPropagation::Bidirectional) {
         configuration["linux"]["rootfsPropagation"] = json!("rshared");
-    } else if has(MountPropagation::HostToContainer) {
+    } else if has_propagation(container, MountPropagation::HostToContainer) {
         configuration["linux"]["rootfsPropagation"] = json!("rslave");
     }
     if security.protects_paths() {
@@ -102,6 +101,10 @@ pub fn configuration(
     }
     devices::apply(&mut configuration, &container.device_edits, host)?;
     Ok(configuration)
+}
+
+fn has_propagation(container: &ContainerRecord, wanted: MountPropagation) -> bool {
+    container.config.mounts.iter().any(|mount| mount.propagation == wanted)
 }
 
 /// The process of a command that runs in the container later: the container's own process with other arguments.
@@ -206,14 +209,13 @@ fn process(
 
 /// A privileged container sees the machine's cgroups, which monitoring and network agents rely on.
 fn namespaces(sandbox: &SandboxRecord, shim: &ShimRecord, has_own_cgroups: bool) -> Vec<Value> {
-    let of_shim = |kind: &str, file: &str| json!({ "type": kind, "path": format!("/proc/{}/ns/{file}", shim.process) });
     let mut namespaces = vec![json!({ "type": "mount" })];
     if !sandbox.config.host_network {
-        namespaces.push(of_shim("network", "net"));
-        namespaces.push(of_shim("uts", "uts"));
+        namespaces.push(shim_namespace(shim, "network", "net"));
+        namespaces.push(shim_namespace(shim, "uts", "uts"));
     }
     if !sandbox.config.host_ipc {
-        namespaces.push(of_shim("ipc", "ipc"));
+        namespaces.push(shim_namespace(shim, "ipc", "ipc"));
     }
     match shim.pause {
         Some(pause) => namespaces.push(json!({ "type": "pid", "path": format!("/proc/{pause}/ns/pid") })),
@@ -227,6 +229,10 @@ fn namespaces(sandbox: &SandboxRecord, shim: &ShimRecord, has_own_cgroups: bool)
         namespaces.push(json!({ "type": "cgroup" }));
     }
     namespaces
+}
+
+fn shim_namespace(shim: &ShimRecord, kind: &str, file: &str) -> Value {
+    json!({ "type": kind, "path": format!("/proc/{}/ns/{file}", shim.process) })
 }
 
 #[cfg(test)]

@@ -37,11 +37,7 @@ pub(super) fn mounts(container: &ContainerRecord, files: &SandboxFiles, host: &H
         }
     }
     requested.sort_by_key(|mount| mount.container_path.components().count());
-    let is_replaced = |path: &Path| {
-        let covers = |own: &Path| own == path || (own == Path::new("/dev") && path.starts_with(own));
-        requested.iter().any(|mount| covers(&mount.container_path))
-    };
-    mounts.retain(|default| !default["destination"].as_str().is_some_and(|path| is_replaced(Path::new(path))));
+    mounts.retain(|default| !default["destination"].as_str().is_some_and(|path| is_replaced(&requested, Path::new(path))));
     for mount in requested {
         let propagation = match mount.propagation {
             MountPropagation::Private => "rprivate",
@@ -58,8 +54,17 @@ pub(super) fn mounts(container: &ContainerRecord, files: &SandboxFiles, host: &H
     mounts
 }
 
+/// Whether the pod mounts something of its own where a default mount would be.
+fn is_replaced(requested: &[Mount], path: &Path) -> bool {
+    requested.iter().any(|mount| covers(path, &mount.container_path))
+}
+
 fn mount(destination: &str, kind: &str, options: &[&str]) -> Value {
     json!({ "destination": destination, "type": kind, "source": kind, "options": options })
+}
+
+fn covers(path: &Path, own: &Path) -> bool {
+    own == path || (own == Path::new("/dev") && path.starts_with(own))
 }
 
 fn bind(destination: &str, source: &Path, options: &[&str]) -> Value {

@@ -1,5 +1,5 @@
-//! Reads `WWW-Authenticate`. Registries are tested with containerd and Docker, which use the parameters before the first fault in a
-//! challenge. A parser of RFC 9110 would discard the whole challenge.
+//! Reads `WWW-Authenticate`. Registries are tested with containerd and Docker, which use the parameters before the first fault in
+//! a challenge. A parser of RFC 9110 would discard the whole challenge.
 
 #[derive(Debug)]
 pub(super) struct Challenge {

@@ -67,18 +67,9 @@ impl Connection {
         credentials: Option<&RegistryCredentials>,
     ) -> Result<Connection, SetupError> {
         let tls = tls::client_config(&host.tls, ca_advice(options, &image.registry))?;
-        let client = |redirects: redirect::Policy| {
-            let builder = Client::builder()
-                .tls_backend_preconfigured(tls.clone())
-                .user_agent(USER_AGENT)
-                .redirect(redirects)
-                .connect_timeout(host.connect_timeout.unwrap_or(CONNECT_TIMEOUT))
-                .read_timeout(READ_TIMEOUT);
-            use_proxies(&options.proxies, builder)?.build().map_err(SetupError::Client)
-        };
         Ok(Connection {
-            client: client(redirect::Policy::none())?,
-            token_client: client(redirect::Policy::default())?,
+            client: build_client(&host, options, &tls, redirect::Policy::none())?,
+            token_client: build_client(&host, options, &tls, redirect::Policy::default())?,
             host,
             image: image.clone(),
             credentials: credentials.cloned(),
@@ -176,6 +167,21 @@ impl Connection {
         }
         url
     }
+}
+
+fn build_client(
+    host: &Host,
+    options: &RegistryOptions,
+    tls: &rustls::ClientConfig,
+    redirects: redirect::Policy,
+) -> Result<Client, SetupError> {
+    let builder = Client::builder()
+        .tls_backend_preconfigured(tls.clone())
+        .user_agent(USER_AGENT)
+        .redirect(redirects)
+        .connect_timeout(host.connect_timeout.unwrap_or(CONNECT_TIMEOUT))
+        .read_timeout(READ_TIMEOUT);
+    use_proxies(&options.proxies, builder)?.build().map_err(SetupError::Client)
 }
 
 /// Whether a URL may get the host's secrets. A redirect to an object store or to another port may not, an upgrade to HTTPS may.

@@ -53,7 +53,7 @@ impl<'a> Download<'a> {
                     self.done_bytes += chunk.len() as u64;
                     return Ok(Some(chunk));
                 }
-                Err(failure) => self.attempts.pause_after(failure).await.map_err(|failure| self.error(failure))?,
+                Err(failure) => self.attempts.wait_after(failure).await.map_err(|failure| self.error(failure))?,
             }
         }
         let found = format_digest(self.hasher.clone().finish().as_ref());

@@ -123,7 +123,8 @@ fn first_cause(mut error: &(dyn Error + 'static)) -> String {
     }
 }
 
-/// The messages in the JSON of a registry or a token service. Other bodies are left out: object stores repeat the signature there.
+/// The messages in the JSON of a registry or a token service. Other bodies are left out: object stores repeat the signature
+/// there.
 fn explanation(body: &[u8]) -> Option<String> {
     let body: Value = serde_json::from_slice(body).ok()?;
     let listed = body["errors"].as_array().into_iter().flatten().map(|error| &error["message"]);

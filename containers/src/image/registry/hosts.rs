@@ -39,8 +39,8 @@ fn configured_hosts(options: &RegistryOptions, registry: &str) -> Result<Vec<Hos
             host.tls.skip_verify |= is_insecure;
             host.roots = default_roots(registry, if is_insecure { &["https", "http"] } else { &["https"] })?;
         } else {
-            let named = |insecure: &String| host.roots.iter().any(|root| host_and_port(root) == insecure);
-            host.tls.skip_verify |= options.insecure.iter().any(named);
+            host.tls.skip_verify |=
+                options.insecure.iter().any(|insecure| host.roots.iter().any(|root| host_and_port(root) == insecure));
         }
     }
     Ok(hosts)

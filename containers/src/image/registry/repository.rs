@@ -133,7 +133,7 @@ impl Repository {
         loop {
             match request(last).await {
                 Ok(response) => return Ok(response),
-                Err(failure) => attempts.pause_after(failure).await.map_err(|failure| self.error(&failure, &mirror_failures))?,
+                Err(failure) => attempts.wait_after(failure).await.map_err(|failure| self.error(&failure, &mirror_failures))?,
             }
         }
     }
@@ -150,17 +150,19 @@ impl Repository {
         };
         let mirrors: String = mirror_failures.iter().map(|failure| format!(" (mirror: {failure})")).collect();
         let message = format!("failed to pull image \"{}\": {failure}{advice}{mirrors}", self.image);
-        let is_refusal = |failure: &RequestError| {
-            matches!(failure.kind, RequestErrorKind::Status(status) if status.is_client_error()) && !failure.is_transient()
-        };
         // Where only a mirror can be reached, it may accept the next login.
-        let mirror_wants_login = |failure: &RequestError| failure.kind == RequestErrorKind::Status(StatusCode::UNAUTHORIZED);
+        let mirror_wants_login =
+            mirror_failures.iter().any(|failure| failure.kind == RequestErrorKind::Status(StatusCode::UNAUTHORIZED));
         match failure.kind {
             RequestErrorKind::Protocol => ImageError::Invalid(message),
-            _ if is_refusal(failure) || mirror_failures.iter().any(mirror_wants_login) => ImageError::Refused(message),
+            _ if is_refusal(failure) || mirror_wants_login => ImageError::Refused(message),
             _ => ImageError::Unreachable(message),
         }
     }
+}
+
+fn is_refusal(failure: &RequestError) -> bool {
+    matches!(failure.kind, RequestErrorKind::Status(status) if status.is_client_error()) && !failure.is_transient()
 }
 
 /// A manifest chooses these names, so only a digest may become part of a URL.

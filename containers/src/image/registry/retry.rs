@@ -7,9 +7,9 @@ use super::failure::RequestError;
 /// As in containerd.
 const MAX_ATTEMPTS: u32 = 5;
 /// Doubles with each attempt.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const FIRST_DELAY: Duration = Duration::from_millis(100);
 /// If a server asks for a longer pause, the pull fails, so that the pod's events show the reason.
-const MAX_PAUSE: Duration = Duration::from_secs(30);
+const MAX_DELAY: Duration = Duration::from_secs(30);
 
 /// Counts the failures of one request.
 #[derive(Default)]
@@ -22,17 +22,17 @@ impl Attempts {
     ///
     /// # Errors
     /// The failure, if there is no next attempt.
-    pub async fn pause_after(&mut self, failure: RequestError) -> Result<(), RequestError> {
-        let pause = (FIRST_PAUSE * 2_u32.pow(self.failed)).max(failure.retry_after.unwrap_or_default());
+    pub async fn wait_after(&mut self, failure: RequestError) -> Result<(), RequestError> {
+        let delay = (FIRST_DELAY * 2_u32.pow(self.failed)).max(failure.retry_after.unwrap_or_default());
         self.failed += 1;
-        if !failure.is_transient() || pause > MAX_PAUSE {
+        if !failure.is_transient() || delay > MAX_DELAY {
             return Err(failure);
         }
         if self.failed >= MAX_ATTEMPTS {
             return Err(failure.followed_by(&format!("gave up after {MAX_ATTEMPTS} attempts")));
         }
-        tracing::debug!(%failure, ?pause, "a request to a registry failed; retrying");
-        tokio::time::sleep(pause).await;
+        tracing::debug!(%failure, pause = ?delay, "a request to a registry failed; retrying");
+        tokio::time::sleep(delay).await;
         Ok(())
     }
 }
@@ -53,10 +53,11 @@ mod tests {
         let mut attempts = Attempts::default();
         for (wish, expected_ms) in [(None, 100), (Some(7), 7000), (Some(0), 400), (None, 800)] {
             let started = Instant::now();
-            attempts.pause_after(failure(wish)).await.unwrap();
+            attempts.wait_after(failure(wish)).await.unwrap();
             assert_eq!(started.elapsed().as_millis(), expected_ms);
         }
-        assert!(attempts.pause_after(failure(None)).await.unwrap_err().to_string().ends_with("gave up after 5 attempts"));
-        assert!(Attempts::default().pause_after(failure(Some(3600))).await.is_err());
+        assert!(attempts.wait_after(failure(None)).await.unwrap_err().to_string().ends_with("gave up after 5 attempts"));
+        let too_long = Attempts::default().wait_after(failure(Some(3600))).await.unwrap_err();
+        assert_eq!(too_long.retry_after, Some(Duration::from_secs(3600)));
     }
 }
