@@ -60,8 +60,8 @@ pub enum NodeAgentError {
 /// Runs a node agent until `shutdown` is cancelled. Its pods continue to run after that.
 ///
 /// # Errors
-/// If the runtime does not respond at the start, or the agent cannot create its data directory or listen on its address, or cannot
-/// use its watchdog. The agent waits for an API server that does not respond.
+/// If the runtime does not respond at the start, or the agent cannot create its data directory or listen on its address, or
+/// cannot use its watchdog. The agent waits for an API server that does not respond.
 pub fn run(
     client: Client,
     config: NodeAgentConfig,
@@ -255,13 +255,15 @@ async fn start_resource_monitors(agent: &AgentContext) -> Option<impl Future<Out
 
 /// Creates the data directory, and returns its absolute path.
 fn create_data_dir(dir: &Path) -> Result<PathBuf, NodeAgentError> {
-    let create = || {
-        std::fs::create_dir_all(dir)?;
-        let dir = dir.canonicalize()?;
-        volume::make_pods_directory(&dir)?;
-        Ok(dir)
-    };
-    create().map_err(|source| NodeAgentError::Io { context: format!("failed to create {}", dir.display()), source })
+    create_and_canonicalize(dir)
+        .map_err(|source| NodeAgentError::Io { context: format!("failed to create {}", dir.display()), source })
+}
+
+fn create_and_canonicalize(dir: &Path) -> std::io::Result<PathBuf> {
+    std::fs::create_dir_all(dir)?;
+    let dir = dir.canonicalize()?;
+    volume::make_pods_directory(&dir)?;
+    Ok(dir)
 }
 
 /// Makes shared mounts of the directories in which the agent and its drivers mount volumes, and returns their paths.

@@ -27,8 +27,8 @@ pub struct FleetConfig {
     pub pod_threads: Handle,
 }
 
-/// Runs a node named `hollow-<number>` for each number, until the future is dropped. `connect` makes the client of the node with a
-/// name.
+/// Runs a node named `hollow-<number>` for each number, until the future is dropped. `connect` makes the client of the node with
+/// a name.
 ///
 /// # Errors
 /// If one of the agents cannot start.

@@ -10,12 +10,12 @@
 //! # Admission
 //!
 //! A worker reserves resources and host ports in `pod/ledger.rs` before it starts or resizes its pod. It then plans with the
-//! allocated resources instead of the desired ones. Eviction, preemption and shutdown kill pods through the ledger. `stats/` reads
-//! cgroups and measures directories in the same way for every runtime: a runtime only says where a container is.
+//! allocated resources instead of the desired ones. Eviction, preemption and shutdown kill pods through the ledger. `stats/`
+//! reads cgroups and measures directories in the same way for every runtime: a runtime only says where a container is.
 //!
 //! - **Invariant**: a pod is admitted once. A restarted agent counts all started pods before it admits a new one.
-//! - **Invariant**: a pod keeps its reservation until its sandbox has stopped. If the scheduler gives the resources to another pod
-//!   earlier, that pod waits.
+//! - **Invariant**: a pod keeps its reservation until its sandbox has stopped. If the scheduler gives the resources to another
+//!   pod earlier, that pod waits.
 //! - **Invariant**: a resize is on disk before a cgroup changes.
 //!
 //! # What the agent removes

@@ -60,16 +60,17 @@ impl DriverStatus {
     /// What a Node says about the volumes, and about the same resources.
     pub fn as_stored_in(&self, node: &Node) -> Self {
         let Some(status) = &node.status else { return Self::default() };
-        let count_of = |resource: &String| {
-            let [capacity, healthy] = [&status.capacity, &status.allocatable]
-                .map(|amounts| amount_in(amounts.as_ref(), resource).and_then(|count| usize::try_from(count).ok()));
-            Some((resource.clone(), DeviceCount { capacity: capacity?, healthy: healthy? }))
-        };
         Self {
             volumes_in_use: status.volumes_in_use.iter().flatten().cloned().collect(),
-            devices: self.devices.keys().filter_map(count_of).collect(),
+            devices: self.devices.keys().filter_map(|resource| stored_count(status, resource)).collect(),
         }
     }
+}
+
+fn stored_count(status: &k8s_openapi::api::core::v1::NodeStatus, resource: &str) -> Option<(String, DeviceCount)> {
+    let [capacity, healthy] = [&status.capacity, &status.allocatable]
+        .map(|amounts| amount_in(amounts.as_ref(), resource).and_then(|count| usize::try_from(count).ok()));
+    Some((resource.to_owned(), DeviceCount { capacity: capacity?, healthy: healthy? }))
 }
 
 /// Why something of a pod stays on the node.
@@ -116,11 +117,6 @@ impl NodeDrivers {
     pub async fn run(&self, ledger: &Arc<Ledger>) {
         let Self { host, devices, csi, .. } = self;
         let registrars: [Arc<dyn Registrar>; 3] = [csi.clone(), devices.claim_drivers.clone(), devices.plugins.clone()];
-        let log_failure = |socket: &str, served: io::Result<()>| {
-            if let Err(error) = served {
-                tracing::error!(socket, %error, "failed to serve a socket for drivers");
-            }
-        };
         tokio::join!(
             discovery::run(&host.data_dir, Arc::new(registrars)),
             node_info::run(csi),
@@ -163,5 +159,11 @@ impl NodeDrivers {
         let dir = volume::pod_directory(&self.host.data_dir, uid);
         on_own_thread(move || volume::removal::unmount_sub_paths(&dir)).await.map_err(ReleaseError::SubPaths)?;
         self.volumes.tear_down_all(uid).await.map_err(|(name, error)| ReleaseError::Volume(name, error))
+    }
+}
+
+fn log_failure(socket: &str, served: io::Result<()>) {
+    if let Err(error) = served {
+        tracing::error!(socket, %error, "failed to serve a socket for drivers");
     }
 }

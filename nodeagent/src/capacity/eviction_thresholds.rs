@@ -139,16 +139,19 @@ pub struct EvictionThresholds(Vec<(Signal, Threshold)>);
 
 impl Default for EvictionThresholds {
     fn default() -> Self {
-        let percent = |signal, percent| (signal, Threshold::Percent(percent));
         Self(vec![
             (Signal::MemoryAvailable, Threshold::Amount(Quantity::from_units(100 << 20, Format::BinarySi))),
-            percent(Signal::NodefsAvailable, 10.0),
-            percent(Signal::NodefsInodesFree, 5.0),
-            percent(Signal::ImagefsAvailable, 15.0),
-            percent(Signal::ImagefsInodesFree, 5.0),
-            percent(Signal::PidAvailable, 5.0),
+            percent_threshold(Signal::NodefsAvailable, 10.0),
+            percent_threshold(Signal::NodefsInodesFree, 5.0),
+            percent_threshold(Signal::ImagefsAvailable, 15.0),
+            percent_threshold(Signal::ImagefsInodesFree, 5.0),
+            percent_threshold(Signal::PidAvailable, 5.0),
         ])
     }
+}
+
+fn percent_threshold(signal: Signal, percent: f64) -> (Signal, Threshold) {
+    (signal, Threshold::Percent(percent))
 }
 
 impl EvictionThresholds {

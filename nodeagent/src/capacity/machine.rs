@@ -65,31 +65,37 @@ pub fn memory() -> Option<Availability> {
 
 /// The number of processes that may run, and how many more may start.
 pub fn processes() -> Option<Availability> {
-    let limit = |path: &str| read_system_file(path)?.trim().parse::<u64>().ok();
-    let total = limit("/proc/sys/kernel/pid_max")?.min(limit("/proc/sys/kernel/threads-max").unwrap_or(u64::MAX));
+    let total = read_number("/proc/sys/kernel/pid_max")?.min(read_number("/proc/sys/kernel/threads-max").unwrap_or(u64::MAX));
     let load = read_system_file("/proc/loadavg")?;
     let now: u64 = load.split_whitespace().nth(3)?.split_once('/')?.1.parse().ok()?;
     Some(Availability { available: total.saturating_sub(now), total })
 }
 
+fn read_number(path: &str) -> Option<u64> {
+    read_system_file(path)?.trim().parse::<u64>().ok()
+}
+
 /// `status.nodeInfo`. `runtime` is `name://version`.
 pub fn system_info(kubelet_version: &str, runtime: String) -> NodeSystemInfo {
-    let read = |path: &str| read_system_file(path).map(|text| text.trim().to_owned()).unwrap_or_default();
-    let machine_id = read("/etc/machine-id");
-    let product = read("/sys/class/dmi/id/product_uuid");
+    let machine_id = read_trimmed("/etc/machine-id");
+    let product = read_trimmed("/sys/class/dmi/id/product_uuid");
     NodeSystemInfo {
         architecture: architecture().to_owned(),
-        boot_id: read("/proc/sys/kernel/random/boot_id"),
+        boot_id: read_trimmed("/proc/sys/kernel/random/boot_id"),
         container_runtime_version: runtime,
-        kernel_version: read("/proc/sys/kernel/osrelease"),
+        kernel_version: read_trimmed("/proc/sys/kernel/osrelease"),
         kube_proxy_version: String::new(),
         kubelet_version: kubelet_version.to_owned(),
         system_uuid: if product.is_empty() { machine_id.clone() } else { product },
         machine_id,
         operating_system: "linux".to_owned(),
-        os_image: os_image(&read("/etc/os-release")),
+        os_image: os_image(&read_trimmed("/etc/os-release")),
         swap: None,
     }
+}
+
+fn read_trimmed(path: &str) -> String {
+    read_system_file(path).map(|text| text.trim().to_owned()).unwrap_or_default()
 }
 
 fn os_image(os_release: &str) -> String {

@@ -34,14 +34,14 @@ const SHORTAGE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The devices of one resource that one container asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Want {
+pub struct DeviceRequest {
     container: String,
     resource: String,
     count: usize,
 }
 
 /// In the order in which the containers start.
-pub fn wants(pod: &Pod, plugins: &DevicePlugins) -> Vec<Want> {
+pub fn wants(pod: &Pod, plugins: &DevicePlugins) -> Vec<DeviceRequest> {
     let known = plugins.resources.borrow();
     let mut wants = Vec::new();
     if known.is_empty() {
@@ -51,7 +51,7 @@ pub fn wants(pod: &Pod, plugins: &DevicePlugins) -> Vec<Want> {
         let limits = declared.container.resources.iter().flat_map(|resources| resources.limits.iter().flatten());
         for (resource, amount) in limits.filter(|(name, _)| known.contains_key(*name) && !model::is_claimed_resource(pod, name)) {
             let count = model::to_units(&amount.0).and_then(|count| usize::try_from(count).ok()).unwrap_or(0);
-            wants.push(Want { container: declared.name().to_owned(), resource: resource.clone(), count });
+            wants.push(DeviceRequest { container: declared.name().to_owned(), resource: resource.clone(), count });
         }
     }
     wants.retain(|want| want.count > 0);
@@ -106,7 +106,7 @@ pub struct Allocator<'a> {
 
 impl Allocator<'_> {
     /// A container keeps the devices that it has.
-    pub async fn allocate(&self, want: &Want) -> Result<(), DriverError> {
+    pub async fn allocate(&self, want: &DeviceRequest) -> Result<(), DriverError> {
         let uid = model::uid(self.pod);
         let is_own = |allocation: &Allocation| allocation.container == want.container && allocation.resource == want.resource;
         let known = self.records.of_pod(uid).and_then(|record| record.allocations.into_iter().find(is_own));
@@ -127,7 +127,7 @@ impl Allocator<'_> {
                 let _lock = self.locks.lock(&want.resource).await;
                 self.records.change(uid, |record| record.allocations.retain(|other| !is_own(other))).await?;
                 let ids = self.find_devices(&plugin, want).await?;
-                let Want { container, resource, .. } = want.clone();
+                let DeviceRequest { container, resource, .. } = want.clone();
                 let allocation = Allocation { container, resource, ids, ..Allocation::default() };
                 save(allocation.clone()).await?;
                 allocation
@@ -150,8 +150,8 @@ impl Allocator<'_> {
         all.get(resource).into_iter().flat_map(|resource| resource.healthy()).map(|device| device.id.clone()).collect()
     }
 
-    async fn find_devices(&self, plugin: &Plugin, want: &Want) -> Result<BTreeSet<String>, DriverError> {
-        let Want { resource, count, .. } = want;
+    async fn find_devices(&self, plugin: &Plugin, want: &DeviceRequest) -> Result<BTreeSet<String>, DriverError> {
+        let DeviceRequest { resource, count, .. } = want;
         let deadline = Instant::now() + SHORTAGE_WAIT;
         let found = loop {
             let healthy = self.healthy(resource);

@@ -169,15 +169,16 @@ impl Devices {
     fn plugin_health(&self, allocation: &Allocation) -> Vec<ResourceHealth> {
         let all = self.plugins.resources.borrow();
         let resource = all.get(&allocation.resource).filter(|resource| resource.plugin.is_some());
-        let of_device = |id: &String| {
-            let health = match resource.map(|resource| resource.devices.get(id)) {
+        let mut healths = Vec::new();
+        for id in &allocation.ids {
+            let health = match resource {
                 None => "Unknown",
-                Some(Some(device)) if device.health == "Healthy" => "Healthy",
+                Some(resource) if resource.devices.get(id).is_some_and(|device| device.health == "Healthy") => "Healthy",
                 Some(_) => "Unhealthy",
             };
-            ResourceHealth { resource_id: id.clone(), health: Some(health.to_owned()), message: None }
-        };
-        allocation.ids.iter().map(of_device).collect()
+            healths.push(ResourceHealth { resource_id: id.clone(), health: Some(health.to_owned()), message: None });
+        }
+        healths
     }
 
     fn claim_health(&self, claim: &PreparedClaim, device: &ClaimedDevice) -> ResourceHealth {

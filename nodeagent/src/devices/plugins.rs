@@ -152,9 +152,6 @@ impl DevicePlugins {
     }
 
     fn change(&self, change: impl FnOnce(&mut BTreeMap<String, Resource>)) {
-        let capacities = |all: &BTreeMap<String, Resource>| -> BTreeMap<String, usize> {
-            all.iter().map(|(name, resource)| (name.clone(), resource.capacity)).collect()
-        };
         self.resources.send_modify(|all| {
             let before = capacities(all);
             change(all);
@@ -167,6 +164,10 @@ impl DevicePlugins {
         });
         self.host.status_changed.notify_one();
     }
+}
+
+fn capacities(all: &BTreeMap<String, Resource>) -> BTreeMap<String, usize> {
+    all.iter().map(|(name, resource)| (name.clone(), resource.capacity)).collect()
 }
 
 fn save(path: &Path, capacities: &BTreeMap<String, usize>) -> io::Result<()> {
@@ -195,10 +196,9 @@ impl Connection {
             response_of(name, "GetDevicePluginOptions", CALL_TIMEOUT, client.get_device_plugin_options(Empty {})).await?;
         let plugin = Arc::new(Plugin { client, options });
         tracing::info!(resource = name, socket = %endpoint.display(), "connected to a device plugin");
-        let broken = |status: Status| DriverError::Uncertain(format!("ListAndWatch failed: {}", shortened(status.message())));
         // A server may hold back its headers until it has a list.
-        let mut lists = DevicePluginClient::new(channel).list_and_watch(Empty {}).await.map_err(broken)?.into_inner();
-        while let Some(list) = lists.message().await.map_err(broken)? {
+        let mut lists = DevicePluginClient::new(channel).list_and_watch(Empty {}).await.map_err(broken_stream)?.into_inner();
+        while let Some(list) = lists.message().await.map_err(broken_stream)? {
             change_if_current(&self.plugins, name, self.number, |resource| {
                 resource.devices = list.devices.into_iter().map(|device| (device.id.clone(), device)).collect();
                 resource.capacity = resource.devices.len();
@@ -207,6 +207,10 @@ impl Connection {
         }
         Ok(())
     }
+}
+
+fn broken_stream(status: Status) -> DriverError {
+    DriverError::Uncertain(format!("ListAndWatch failed: {}", shortened(status.message())))
 }
 
 impl Drop for Connection {

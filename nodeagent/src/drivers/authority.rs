@@ -1,9 +1,9 @@
 //! Removes `:authority` from the HTTP/2 requests that arrive on a Unix socket.
 //!
-//! A gRPC client that dials a socket by its path sends that path as the authority, escaped or not. The kubelet's server ignores the
-//! field, but the `h2` crate resets a stream whose authority is not valid in a URL (hyperium/h2#487). Header blocks are compressed
-//! with a state that spans the connection (RFC 7541), so every block is decoded and written again without compression. All other
-//! frames pass unchanged, and flow control counts only those.
+//! A gRPC client that dials a socket by its path sends that path as the authority, escaped or not. The kubelet's server ignores
+//! the field, but the `h2` crate resets a stream whose authority is not valid in a URL (hyperium/h2#487). Header blocks are
+//! compressed with a state that spans the connection (RFC 7541), so every block is decoded and written again without compression.
+//! All other frames pass unchanged, and flow control counts only those.
 
 use std::io;
 

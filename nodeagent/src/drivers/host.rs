@@ -59,11 +59,14 @@ impl DriverHost {
     /// # Errors
     /// If the Secret cannot be read, or an entry is not text.
     pub async fn secret_texts(&self, reference: Option<&SecretReference>) -> Result<BTreeMap<String, String>, DriverError> {
-        let as_text = |(key, bytes)| match String::from_utf8(bytes) {
-            Ok(text) => Ok((key, text)),
-            Err(_) => Err(DriverError::Refused(format!("the entry {key:?} of the volume's Secret is not UTF-8 text"))),
-        };
-        self.secret(reference).await?.into_iter().map(as_text).collect()
+        let mut texts = BTreeMap::new();
+        for (key, bytes) in self.secret(reference).await? {
+            let Ok(text) = String::from_utf8(bytes) else {
+                return Err(DriverError::Refused(format!("the entry {key:?} of the volume's Secret is not UTF-8 text")));
+            };
+            texts.insert(key, text);
+        }
+        Ok(texts)
     }
 }
 

@@ -54,7 +54,8 @@ pub fn with_time_limit(channel: Channel, limit: Duration) -> TimedChannel {
 
 /// A short path to the socket. It is valid while the file is open.
 fn short_path(socket: &Path) -> io::Result<(File, PathBuf)> {
-    let (dir, name) = socket.parent().zip(socket.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
+    let dir = socket.parent().ok_or(io::ErrorKind::InvalidInput)?;
+    let name = socket.file_name().ok_or(io::ErrorKind::InvalidInput)?;
     // With the slash, the call fails for a pipe instead of waiting for its writer.
     let dir = File::open(dir.join(""))?;
     let path = descriptor(&dir).join(name);

@@ -19,38 +19,52 @@ pub struct StorageLimits {
 impl StorageLimits {
     /// `None` if the pod has none, and so need not be measured.
     pub fn of(pod: &Pod) -> Option<Self> {
-        let parse = |text: &str| Quantity::parse(text).ok().filter(|limit| limit.sign() > 0);
-        let limit = |container: &Container| parse(resources::limit(container, "ephemeral-storage")?);
         let spec = model::spec(pod);
         let all_declared = model::all_containers(pod);
         let volumes = spec.volumes.iter().flatten();
         let volumes: HashMap<_, _> = volumes
-            .filter_map(|volume| Some((volume.name.clone(), parse(&volume.empty_dir.as_ref()?.size_limit.as_ref()?.0)?)))
+            .filter_map(|volume| Some((volume.name.clone(), parse_limit(&volume.empty_dir.as_ref()?.size_limit.as_ref()?.0)?)))
             .collect();
-        let containers =
-            all_declared.iter().filter_map(|declared| Some((declared.name().to_owned(), limit(&declared.container)?))).collect();
+        let containers = all_declared
+            .iter()
+            .filter_map(|declared| Some((declared.name().to_owned(), container_limit(&declared.container)?)))
+            .collect();
         // As in the kubelet, a container without a limit adds nothing to the pod's limit.
-        let total = resources::peak_sum(pod, |container| Some(limit(container).map_or(0, Quantity::value)));
-        let first = all_declared.iter().find_map(|declared| limit(&declared.container));
-        let pod = first.zip(total).map(|(first, total)| Quantity::from_units(total, first.format()));
+        let total = resources::peak_sum(pod, |container| Some(container_limit(container).map_or(0, Quantity::value)));
+        let first = all_declared.iter().find_map(|declared| container_limit(&declared.container));
+        let pod = match (first, total) {
+            (Some(first), Some(total)) => Some(Quantity::from_units(total, first.format())),
+            _ => None,
+        };
         (pod.is_some() || !volumes.is_empty()).then_some(Self { volumes, containers, pod })
     }
 
     /// The message about the first limit that is exceeded.
     pub fn violation(&self, used: &PodStorage) -> Option<String> {
-        let exceeded = |limit: Option<&Quantity>, bytes: u64| limit.copied().filter(|limit| bytes > limit.value().unsigned_abs());
         let volumes = used.volumes.iter().filter_map(|volume| {
-            let limit = exceeded(self.volumes.get(&volume.name), volume.used_bytes)?;
+            let limit = if_exceeded(self.volumes.get(&volume.name), volume.used_bytes)?;
             Some(format!("Usage of EmptyDir volume {:?} exceeds the limit \"{limit}\". ", volume.name))
         });
-        let pod = exceeded(self.pod.as_ref(), used.total().bytes)
+        let pod = if_exceeded(self.pod.as_ref(), used.total().bytes)
             .map(|limit| format!("Pod ephemeral local storage usage exceeds the total limit of containers {limit}. "));
         let containers = used.containers.iter().filter_map(|(name, used)| {
-            let limit = exceeded(self.containers.get(name), (used.writable_layer + used.logs).bytes)?;
+            let limit = if_exceeded(self.containers.get(name), (used.writable_layer + used.logs).bytes)?;
             Some(format!("Container {name} exceeded its local ephemeral storage limit \"{limit}\". "))
         });
         volumes.chain(pod).chain(containers).next()
     }
+}
+
+fn if_exceeded(limit: Option<&Quantity>, bytes: u64) -> Option<Quantity> {
+    limit.copied().filter(|limit| bytes > limit.value().unsigned_abs())
+}
+
+fn container_limit(container: &Container) -> Option<Quantity> {
+    parse_limit(resources::limit(container, "ephemeral-storage")?)
+}
+
+fn parse_limit(text: &str) -> Option<Quantity> {
+    Quantity::parse(text).ok().filter(|limit| limit.sign() > 0)
 }
 
 #[cfg(test)]

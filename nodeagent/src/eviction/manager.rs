@@ -100,7 +100,8 @@ impl<'a> Manager<'a> {
             agent.recorder.node(&agent.config.name, EventKind::Warning, "EvictionThresholdMet", text);
             if shortage.signal.pressure() == Pressure::Disk && !has_reclaimed {
                 reclaim_disk(agent, &shortages.iter().chain([&shortage]).map(|short| short.signal).collect::<Vec<_>>()).await;
-                (shortages, has_reclaimed) = (self.observe().await, true);
+                shortages = self.observe().await;
+                has_reclaimed = true;
             } else if let Some(chosen) = ranking::choose(candidates(agent, shortage.signal).await, shortage, agent.config.machine)
             {
                 let message = ranking::message(&chosen, shortage);
@@ -118,17 +119,23 @@ impl<'a> Manager<'a> {
 
 async fn read_signals(agent: &AgentContext) -> Vec<(Signal, Availability)> {
     let disks = agent.storage.disks().await;
-    let bytes = |Disk { space, .. }| Availability { available: space.available_bytes, total: space.capacity_bytes };
-    let inodes = |Disk { space, .. }| Availability { available: space.inodes_free, total: space.inodes };
     let signals = [
         (Signal::MemoryAvailable, available_memory(agent).await),
-        (Signal::NodefsAvailable, disks.node.map(bytes)),
-        (Signal::NodefsInodesFree, disks.node.map(inodes)),
-        (Signal::ImagefsAvailable, disks.images.map(bytes)),
-        (Signal::ImagefsInodesFree, disks.images.map(inodes)),
+        (Signal::NodefsAvailable, disks.node.map(available_bytes)),
+        (Signal::NodefsInodesFree, disks.node.map(available_inodes)),
+        (Signal::ImagefsAvailable, disks.images.map(available_bytes)),
+        (Signal::ImagefsInodesFree, disks.images.map(available_inodes)),
         (Signal::PidAvailable, machine::processes()),
     ];
     signals.into_iter().filter_map(|(signal, availability)| Some((signal, availability?))).collect()
+}
+
+fn available_inodes(Disk { space, .. }: Disk) -> Availability {
+    Availability { available: space.inodes_free, total: space.inodes }
+}
+
+fn available_bytes(Disk { space, .. }: Disk) -> Availability {
+    Availability { available: space.available_bytes, total: space.capacity_bytes }
 }
 
 /// What the machine has left, or what the pods have left of their part if that is less.
@@ -147,7 +154,7 @@ fn is_short_disk(disk: Option<Disk>, signal: Signal, disks: Disks) -> bool {
         Signal::ImagefsAvailable | Signal::ImagefsInodesFree => disks.images,
         Signal::MemoryAvailable | Signal::PidAvailable => None,
     };
-    disk.zip(short).is_some_and(|(disk, short)| disk.device == short.device)
+    matches!((disk, short), (Some(disk), Some(short)) if disk.device == short.device)
 }
 
 /// Removes the containers and logs of finished pods, and then the unused images if they are on a disk that is short.
@@ -213,21 +220,23 @@ async fn evict(agent: &AgentContext, pod: &Pod, kill_request: KillRequest) {
     let identity = model::identity(pod);
     tracing::warn!(pod = model::display(&identity), reason = kill_request.message, "evicting a pod");
     agent.recorder.pod(pod, EventKind::Warning, REASON, kill_request.message.clone());
-    if timeout(kill_request.max_grace.saturating_add(CLEANUP_TIMEOUT), agent.ledger.end(&identity.uid, kill_request))
+    if timeout(kill_request.max_grace.saturating_add(CLEANUP_TIMEOUT), agent.ledger.kill(&identity.uid, kill_request))
         .await
         .is_err()
     {
         return;
     }
-    let has_volumes =
-        || agent.config.data_dir.as_deref().is_some_and(|dir| volume::record::directory(dir, &identity.uid).exists());
     // The containers hold the exit codes until the API has them.
     let is_reported = || agent.pods.read().get(&identity.uid).is_none_or(|pod| model::has_ended(pod));
     let deadline = Instant::now() + CLEANUP_TIMEOUT;
-    while (has_volumes() || !is_reported()) && Instant::now() < deadline {
+    while (has_volumes(agent, &identity) || !is_reported()) && Instant::now() < deadline {
         sleep(CLEANUP_POLL_INTERVAL).await;
     }
     remove_containers_and_logs(agent, &identity).await;
+}
+
+fn has_volumes(agent: &AgentContext, identity: &PodIdentity) -> bool {
+    agent.config.data_dir.as_deref().is_some_and(|dir| volume::record::directory(dir, &identity.uid).exists())
 }
 
 async fn remove_containers_and_logs(agent: &AgentContext, pod: &PodIdentity) {

@@ -1,5 +1,5 @@
-//! The state of self-fencing on a node: when its lease ends, which pods depend on it, and the watchdog. `self_fencing/` has the loops
-//! that change this state.
+//! The state of self-fencing on a node: when its lease ends, which pods depend on it, and the watchdog. `self_fencing/` has the
+//! loops that change this state.
 
 mod watchdog;
 
@@ -71,8 +71,8 @@ impl Fence {
         while !self.holds_lease() && renewals.changed().await.is_ok() {}
     }
 
-    /// Opening the device feeds the watchdog, so an agent may do that only after a renewal. Otherwise an agent that crashes again and
-    /// again would keep its machine running forever.
+    /// Opening the device feeds the watchdog, so an agent may do that only after a renewal. Otherwise an agent that crashes again
+    /// and again would keep its machine running forever.
     ///
     /// # Errors
     /// If the device is in use, or is no suitable watchdog.

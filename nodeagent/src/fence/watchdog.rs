@@ -39,7 +39,8 @@ pub enum WatchdogError {
     Unusable(PathBuf, #[source] io::Error),
 }
 
-/// Has a thread of its own, so that a busy agent does not reset its machine. Dropping it leaves the watchdog on, unless it stands by.
+/// Has a thread of its own, so that a busy agent does not reset its machine. Dropping it leaves the watchdog on, unless it stands
+/// by.
 pub struct Watchdog {
     device: Arc<Mutex<Device>>,
     timeout: Duration,
@@ -84,8 +85,8 @@ impl Watchdog {
         Ok(watchdog)
     }
 
-    /// The longest time from the end of feeding to the reset. The kernel feeds the watchdog once more when the device is closed, as it
-    /// is when a hung agent is killed.
+    /// The longest time from the end of feeding to the reset. The kernel feeds the watchdog once more when the device is closed,
+    /// as it is when a hung agent is killed.
     pub fn longest_delay(&self) -> Duration {
         2 * self.timeout
     }

@@ -1,5 +1,5 @@
-//! Which unused images to remove. Only images that this agent has pulled are removed: the others belong to somebody else, or were loaded
-//! from a file and cannot be pulled again.
+//! Which unused images to remove. Only images that this agent has pulled are removed: the others belong to somebody else, or were
+//! loaded from a file and cannot be pulled again.
 
 pub mod policy;
 pub mod pulled;

@@ -50,7 +50,8 @@ impl PulledImages {
             let mut images = self.images.lock();
             let record = images.entry(image.id.clone()).or_default();
             record.references.extend(added);
-            (record.pulled_at, record.unused_since) = (now, None);
+            record.pulled_at = now;
+            record.unused_since = None;
         }
         self.save().await;
     }

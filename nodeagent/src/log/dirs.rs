@@ -66,19 +66,7 @@ impl LogDirs {
     /// Must come before the pod's first container. If it fails, the logs stay in the data directory.
     pub fn add_pod(&self, pod: &PodIdentity) {
         let [own, public] = [&self.own, &self.public].map(|root| root.join("pods").join(dir_name(pod)));
-        let link = || {
-            fs::create_dir_all(&public)?;
-            if own == public || own.is_symlink() {
-                return Ok(());
-            }
-            // The pod's logs are still in its own directory. Its containers keep writing to their open files.
-            if own.exists() {
-                fs::rename(&own, &public)?;
-            }
-            fs::create_dir_all(self.own.join("pods"))?;
-            symlink(&public, &own)
-        };
-        warn_on_failure(link());
+        warn_on_failure(link_pod_dir(&self.own, &own, &public));
     }
 
     pub fn add_container(&self, pod: &PodIdentity, name: &str, attempt: u32, id: &str) {
@@ -138,6 +126,20 @@ impl LogDirs {
         let stem = format!("{}_{}_{container}-{id}", pod.name, pod.namespace);
         self.public.join("containers").join(format!("{stem:.MAX_LINK_STEM_BYTES$}.log"))
     }
+}
+
+/// Creates a pod's public log directory, and makes the agent's own path a link to it.
+fn link_pod_dir(own_root: &Path, own: &Path, public: &Path) -> io::Result<()> {
+    fs::create_dir_all(public)?;
+    if own == public || own.is_symlink() {
+        return Ok(());
+    }
+    // The pod's logs are still in its own directory. Its containers keep writing to their open files.
+    if own.exists() {
+        fs::rename(own, public)?;
+    }
+    fs::create_dir_all(own_root.join("pods"))?;
+    symlink(public, own)
 }
 
 /// Pods run and `kubectl logs` works anyway.

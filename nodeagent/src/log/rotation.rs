@@ -24,7 +24,8 @@ pub async fn rotate(runtime: &dyn Runtime, containers: &[ContainerStatus], max_b
             continue;
         }
         if let Err(error) = rotate_one(runtime, container, max_files, now).await {
-            tracing::warn!(log = %container.log_path.display(), error = error.to_string(), "failed to rotate a log; retrying later");
+            let error = error.to_string();
+            tracing::warn!(log = %container.log_path.display(), error, "failed to rotate a log; retrying later");
         }
     }
 }

@@ -69,8 +69,12 @@ pub fn evaluate_conditions(health: &Health) -> Vec<UntimedCondition> {
         let (status, (reason, message)) = if short { (ConditionStatus::True, bad) } else { (ConditionStatus::False, good) };
         UntimedCondition { kind, status, reason, message: message.to_owned() }
     };
-    let runtime_error = health.runtime_error.as_ref().map(|error| format!("container runtime is not ready: {error}"));
-    let ready = match health.is_shutting_down.then(|| "node is shutting down".to_owned()).or(runtime_error) {
+    let not_ready_message = if health.is_shutting_down {
+        Some("node is shutting down".to_owned())
+    } else {
+        health.runtime_error.as_ref().map(|error| format!("container runtime is not ready: {error}"))
+    };
+    let ready = match not_ready_message {
         None => UntimedCondition {
             kind: "Ready",
             status: ConditionStatus::True,
@@ -122,13 +126,17 @@ pub fn with_times(current: &[UntimedCondition], previous: &[NodeCondition], now:
 
 /// Whether the conditions are equal apart from their times.
 pub fn same_conditions(left: &[NodeCondition], right: &[NodeCondition]) -> bool {
-    let without_times = |conditions: &[NodeCondition]| -> BTreeMap<String, (String, Option<String>, Option<String>)> {
-        let entry = |c: &NodeCondition| (c.type_.clone(), (c.status.clone(), c.reason.clone(), c.message.clone()));
-        conditions.iter().map(entry).collect()
-    };
     let left = without_times(left);
     let right = without_times(right);
     left.iter().all(|(kind, state)| right.get(kind) == Some(state))
+}
+
+fn without_times(conditions: &[NodeCondition]) -> BTreeMap<String, (String, Option<String>, Option<String>)> {
+    let mut states = BTreeMap::new();
+    for condition in conditions {
+        states.insert(condition.type_.clone(), (condition.status.clone(), condition.reason.clone(), condition.message.clone()));
+    }
+    states
 }
 
 /// The well-known labels and the configured labels.
@@ -159,33 +167,12 @@ pub fn fixed_status(
     facts: &NodeFacts,
     info: NodeSystemInfo,
 ) -> NodeStatus {
-    let quantities = |amounts: Capacity| {
-        let texts = [
-            ("cpu", cpu_quantity(amounts.cpu_millis)),
-            ("memory", format!("{}Ki", amounts.memory_bytes / 1024)),
-            ("ephemeral-storage", format!("{}Ki", amounts.ephemeral_storage_bytes / 1024)),
-            ("pods", config.max_pods.to_string()),
-        ];
-        let mut all = BTreeMap::from(texts.map(|(name, amount)| (name.to_owned(), Quantity(amount))));
-        for (size, bytes) in &facts.huge_pages {
-            all.insert(huge_pages_resource(*size), Quantity(format!("{}Ki", bytes / 1024)));
-        }
-        all
-    };
-    let handler = |(name, has): (&String, &HandlerFeatures)| NodeRuntimeHandler {
-        name: Some(name.clone()),
-        features: Some(NodeRuntimeHandlerFeatures {
-            recursive_read_only_mounts: Some(has.recursive_read_only),
-            user_namespaces: Some(has.user_namespaces),
-        }),
-    };
-    let address = |kind: &str, address: String| NodeAddress { type_: kind.to_owned(), address };
-    let internal = config.node_ips().into_iter().map(|ip| address("InternalIP", ip.to_string()));
+    let internal = config.node_ips().into_iter().map(|ip| node_address("InternalIP", ip.to_string()));
     NodeStatus {
-        addresses: Some(internal.chain([address("Hostname", config.name.clone())]).collect()),
-        capacity: Some(quantities(capacity)),
-        allocatable: Some(quantities(allocatable)),
-        runtime_handlers: Some(facts.features.handlers.iter().map(handler).collect()),
+        addresses: Some(internal.chain([node_address("Hostname", config.name.clone())]).collect()),
+        capacity: Some(resource_list(config, facts, capacity)),
+        allocatable: Some(resource_list(config, facts, allocatable)),
+        runtime_handlers: Some(facts.features.handlers.iter().map(runtime_handler).collect()),
         features: Some(NodeFeatures { supplemental_groups_policy: Some(facts.features.strict_groups) }),
         daemon_endpoints: Some(NodeDaemonEndpoints {
             kubelet_endpoint: Some(DaemonEndpoint { port: i32::from(config.listen.port()) }),
@@ -194,6 +181,34 @@ pub fn fixed_status(
         node_info: Some(info),
         ..NodeStatus::default()
     }
+}
+
+fn node_address(kind: &str, address: String) -> NodeAddress {
+    NodeAddress { type_: kind.to_owned(), address }
+}
+
+fn runtime_handler((name, has): (&String, &HandlerFeatures)) -> NodeRuntimeHandler {
+    NodeRuntimeHandler {
+        name: Some(name.clone()),
+        features: Some(NodeRuntimeHandlerFeatures {
+            recursive_read_only_mounts: Some(has.recursive_read_only),
+            user_namespaces: Some(has.user_namespaces),
+        }),
+    }
+}
+
+fn resource_list(config: &NodeAgentConfig, facts: &NodeFacts, amounts: Capacity) -> BTreeMap<String, Quantity> {
+    let texts = [
+        ("cpu", cpu_quantity(amounts.cpu_millis)),
+        ("memory", format!("{}Ki", amounts.memory_bytes / 1024)),
+        ("ephemeral-storage", format!("{}Ki", amounts.ephemeral_storage_bytes / 1024)),
+        ("pods", config.max_pods.to_string()),
+    ];
+    let mut all = BTreeMap::from(texts.map(|(name, amount)| (name.to_owned(), Quantity(amount))));
+    for (size, bytes) in &facts.huge_pages {
+        all.insert(huge_pages_resource(*size), Quantity(format!("{}Ki", bytes / 1024)));
+    }
+    all
 }
 
 fn cpu_quantity(millis: u64) -> String {
@@ -233,11 +248,10 @@ pub fn node(config: &NodeAgentConfig, status: NodeStatus) -> Node {
 pub fn images(images: &[trireme_containers::runtime::Image]) -> Vec<ContainerImage> {
     let mut sorted: Vec<_> = images.iter().collect();
     sorted.sort_by(|left, right| right.size_bytes.cmp(&left.size_bytes).then_with(|| left.id.cmp(&right.id)));
-    let entry = |image: &&trireme_containers::runtime::Image| ContainerImage {
-        names: Some(image.references.clone()),
-        size_bytes: i64::try_from(image.size_bytes).ok(),
-    };
-    sorted.iter().take(50).map(entry).collect()
+    let largest = sorted.iter().take(50);
+    largest
+        .map(|image| ContainerImage { names: Some(image.references.clone()), size_bytes: i64::try_from(image.size_bytes).ok() })
+        .collect()
 }
 
 #[cfg(test)]

@@ -213,7 +213,8 @@ impl Reporter {
             return Ok(());
         }
         self.record_transitions(&conditions);
-        (self.conditions, self.images) = (conditions, images);
+        self.conditions = conditions;
+        self.images = images;
         // Makes the next check write the status if this update fails.
         self.next_report = None;
         self.report().await

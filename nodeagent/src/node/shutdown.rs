@@ -38,12 +38,8 @@ async fn stop_all_pods(agent: &AgentContext) {
     ordinary.retain(|pod| !model::is_critical(pod));
     stop_pods(agent, &ordinary, grace.total.saturating_sub(grace.critical_pods)).await;
     stop_pods(agent, &agent.ledger.active(), grace.critical_pods).await;
-    let is_reported = || {
-        agent.pods.read().values().all(|pod| model::has_ended(pod))
-            && agent.node.borrow().as_ref().is_none_or(|node| !node.is_ready)
-    };
     let reported = async {
-        while !is_reported() {
+        while !is_shutdown_reported(agent) {
             sleep(REPORT_CHECK_INTERVAL).await;
         }
     };
@@ -52,10 +48,15 @@ async fn stop_all_pods(agent: &AgentContext) {
     }
 }
 
+/// Whether the API shows that all pods have ended and that the node is not ready.
+fn is_shutdown_reported(agent: &AgentContext) -> bool {
+    agent.pods.read().values().all(|pod| model::has_ended(pod)) && agent.node.borrow().as_ref().is_none_or(|node| !node.is_ready)
+}
+
 async fn stop_pods(agent: &AgentContext, pods: &[Arc<Pod>], max_grace: Duration) {
     let kill_request =
         KillRequest { reason: "Terminated", message: MESSAGE.to_owned(), max_grace, disruption: Some(MESSAGE.to_owned()) };
-    let stopping = pods.iter().map(|pod| agent.ledger.end(model::uid(pod), kill_request.clone()));
+    let stopping = pods.iter().map(|pod| agent.ledger.kill(model::uid(pod), kill_request.clone()));
     if timeout(max_grace, join_all(stopping)).await.is_err() {
         tracing::info!("some pods have used their whole grace period");
     }

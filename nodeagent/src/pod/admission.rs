@@ -51,18 +51,14 @@ impl NodeView {
         ];
         let own = own.map(|(name, amount)| (name.to_owned(), i64::try_from(amount).unwrap_or(i64::MAX)));
         let taints = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten()).filter_map(Taint::new);
-        let holds = |kind: &str| {
-            let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
-            conditions.any(|condition| condition.type_ == kind && condition.status == "True")
-        };
         let attached = node.status.iter().flat_map(|status| status.volumes_attached.iter().flatten());
         Self {
             name: node.name_any(),
             labels: node.labels().clone(),
             taints: taints.filter(|taint| taint.effect == TaintEffect::NoExecute).collect(),
             allocatable: extended.chain(own).collect(),
-            pressures: PRESSURES.into_iter().filter(|kind| holds(kind)).collect(),
-            is_ready: holds("Ready"),
+            pressures: PRESSURES.into_iter().filter(|kind| has_true_condition(node, kind)).collect(),
+            is_ready: has_true_condition(node, "Ready"),
             uid: node.uid().unwrap_or_default(),
             attached_volumes: attached.map(|volume| volume.name.clone()).collect(),
         }
@@ -101,16 +97,27 @@ impl NodeView {
 
     /// The resources that do not suffice for `demand` next to the `others`.
     pub fn shortages(&self, demand: &PodRequests, others: &[&PodRequests]) -> Vec<Shortage> {
-        let shortage = |(resource, &requested): (&String, &i64)| {
-            // An extended resource that the node does not have may be one of the cluster, which a scheduler manages.
-            let capacity = self.allocatable.get(resource).copied().or((!is_extended(resource)).then_some(0))?;
-            let used = others.iter().map(|other| other.of(resource)).fold(0, i64::saturating_add);
-            (requested > capacity - used).then(|| Shortage { resource: resource.clone(), requested, used, capacity })
-        };
-        let mut shortages: Vec<Shortage> = demand.requests.iter().filter_map(shortage).collect();
+        let mut shortages = Vec::new();
+        for (resource, &requested) in &demand.requests {
+            let capacity = match self.allocatable.get(resource) {
+                Some(capacity) => *capacity,
+                // An extended resource that the node does not have may belong to the cluster, where a scheduler manages it.
+                None if is_extended(resource) => continue,
+                None => 0,
+            };
+            let used = others.iter().map(|other| other.amount_of(resource)).fold(0, i64::saturating_add);
+            if requested > capacity - used {
+                shortages.push(Shortage { resource: resource.clone(), requested, used, capacity });
+            }
+        }
         shortages.sort_by_key(Shortage::rank);
         shortages
     }
+}
+
+fn has_true_condition(node: &Node, kind: &str) -> bool {
+    let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    conditions.any(|condition| condition.type_ == kind && condition.status == "True")
 }
 
 /// What a pod takes from its node.
@@ -133,7 +140,7 @@ impl PodRequests {
         Self { requests: requests.chain([("pods".to_owned(), 1)]).collect(), ports }
     }
 
-    pub fn of(&self, resource: &str) -> i64 {
+    pub fn amount_of(&self, resource: &str) -> i64 {
         self.requests.get(resource).copied().unwrap_or(0)
     }
 

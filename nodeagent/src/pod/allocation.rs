@@ -113,14 +113,19 @@ impl Allocation {
     /// Grants what the spec asks for now, and keeps what the running containers have.
     pub fn begin_resize(&mut self, pod: &Pod, observed: &ObservedPod) {
         let old = std::mem::replace(self, Self::of(pod));
-        let first = || Box::new(ResizeInProgress { actual_of_pod: old.pod, ..ResizeInProgress::default() });
-        let mut resize = old.in_progress.unwrap_or_else(first);
+        let mut resize = match old.in_progress {
+            Some(unfinished) => unfinished,
+            None => Box::new(ResizeInProgress { actual_of_pod: old.pod, ..ResizeInProgress::default() }),
+        };
         let actual = observed.running().map(|instance| {
             let actual = resize.actual.get(&instance.id).or_else(|| old.containers.get(&instance.name));
             (instance.id.clone(), actual.cloned().unwrap_or_default())
         });
-        (resize.actual, resize.generation, resize.error) = (actual.collect(), pod.metadata.generation, None);
-        (self.in_progress, self.restarting) = (Some(resize), old.restarting);
+        resize.actual = actual.collect();
+        resize.generation = pod.metadata.generation;
+        resize.error = None;
+        self.in_progress = Some(resize);
+        self.restarting = old.restarting;
     }
 
     /// The resources of an instance that may not have the allocated ones yet.

@@ -85,14 +85,9 @@ impl Conditions<'_> {
     }
 
     fn containers_ready(&self, phase: &str, init: &[ContainerStatus], regular: &[ContainerStatus]) -> PodCondition {
-        let because = |reason: &str, message: Option<String>| PodCondition {
-            reason: Some(reason.to_owned()),
-            message,
-            ..condition("ContainersReady", false)
-        };
         match phase {
-            "Succeeded" => return because("PodCompleted", None),
-            "Failed" => return because("PodFailed", None),
+            "Succeeded" => return containers_not_ready("PodCompleted", None),
+            "Failed" => return containers_not_ready("PodFailed", None),
             _ => {}
         }
         let all_declared = init_containers(self.view.pod);
@@ -103,7 +98,7 @@ impl Conditions<'_> {
         if unready.is_empty() {
             return condition("ContainersReady", true);
         }
-        because("ContainersNotReady", Some(format!("containers with unready status: [{}]", unready.join(" "))))
+        containers_not_ready("ContainersNotReady", Some(format!("containers with unready status: [{}]", unready.join(" "))))
     }
 
     fn ready(&self, containers_ready: &PodCondition) -> PodCondition {
@@ -144,6 +139,10 @@ impl Conditions<'_> {
     }
 }
 
+fn containers_not_ready(reason: &str, message: Option<String>) -> PodCondition {
+    PodCondition { reason: Some(reason.to_owned()), message, ..condition("ContainersReady", false) }
+}
+
 fn condition(kind: &str, holds: bool) -> PodCondition {
     let status = if holds { "True" } else { "False" };
     PodCondition { type_: kind.to_owned(), status: status.to_owned(), ..PodCondition::default() }
@@ -151,22 +150,23 @@ fn condition(kind: &str, holds: bool) -> PodCondition {
 
 /// The conditions that a pod only has while they are true.
 fn temporary_conditions(tracked: &TrackedPod) -> Vec<PodCondition> {
-    let because = |kind, reason: &str, message: Option<&String>| PodCondition {
-        reason: message.map(|_| reason.to_owned()),
-        message: message.cloned(),
-        ..condition(kind, true)
-    };
     if tracked.termination.is_some() {
         return tracked
             .disruption
             .iter()
-            .map(|message| because("DisruptionTarget", "TerminationByKubelet", Some(message)))
+            .map(|message| true_condition("DisruptionTarget", "TerminationByKubelet", Some(message)))
             .collect();
     }
-    let pending = tracked.allocation.pending.iter().map(|resize| because(RESIZE_PENDING, resize.reason, Some(&resize.message)));
+    let pending =
+        tracked.allocation.pending.iter().map(|resize| true_condition(RESIZE_PENDING, resize.reason, Some(&resize.message)));
     let in_progress = tracked.allocation.in_progress.iter().map(|resize| PodCondition {
         observed_generation: resize.generation,
-        ..because(RESIZE_IN_PROGRESS, "Error", resize.error.as_ref())
+        ..true_condition(RESIZE_IN_PROGRESS, "Error", resize.error.as_ref())
     });
     pending.chain(in_progress).collect()
+}
+
+/// The condition has its reason only if it has a message.
+fn true_condition(kind: &str, reason: &str, message: Option<&String>) -> PodCondition {
+    PodCondition { reason: message.map(|_| reason.to_owned()), message: message.cloned(), ..condition(kind, true) }
 }

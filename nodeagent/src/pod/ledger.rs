@@ -62,7 +62,7 @@ impl Entry {
     }
 
     /// Asks the worker to kill the pod. If it was asked before, the first reason and the shorter grace period apply.
-    fn end(&self, kill_request: KillRequest) {
+    fn kill(&self, kill_request: KillRequest) {
         self.desired.send_modify(|desired| match &mut desired.kill_request {
             Some(first) => first.max_grace = first.max_grace.min(kill_request.max_grace),
             None => desired.kill_request = Some(Box::new(kill_request)),
@@ -113,7 +113,7 @@ impl Ledger {
             let staying: Vec<&Entry> = others(&entries, pod).filter(|other| !other.is_leaving()).collect();
             admitted.preempted = find_victims(pod, &demand, node, &staying)?;
             for victim in admitted.preempted.iter().filter_map(|victim| entries.get(model::uid(victim))) {
-                victim.end(KillRequest {
+                victim.kill(KillRequest {
                     reason: "Preempting",
                     message: PREEMPTION_MESSAGE.to_owned(),
                     max_grace: Duration::MAX,
@@ -189,9 +189,9 @@ impl Ledger {
     }
 
     /// Stops a pod and lets it fail. This starts at once; the future only waits until nothing of the pod runs.
-    pub fn end(&self, uid: &str, kill_request: KillRequest) -> impl Future<Output = ()> + use<> {
+    pub fn kill(&self, uid: &str, kill_request: KillRequest) -> impl Future<Output = ()> + use<> {
         let stopped = self.entries.lock().get(uid).map(|entry| {
-            entry.end(kill_request);
+            entry.kill(kill_request);
             entry.stopped.clone()
         });
         async move {
@@ -221,7 +221,7 @@ fn find_victims(pod: &Pod, demand: &PodRequests, node: &NodeView, staying: &[&En
 
 /// Only a request that grows beyond `old` counts. One that exceeds the node's capacity comes first.
 fn worst_shortage(demand: &PodRequests, old: Option<&PodRequests>, taken: &[&PodRequests], node: &NodeView) -> Option<Shortage> {
-    let grows = |shortage: &Shortage| old.is_none_or(|old| shortage.requested > old.of(&shortage.resource));
+    let grows = |shortage: &Shortage| old.is_none_or(|old| shortage.requested > old.amount_of(&shortage.resource));
     node.shortages(demand, taken).into_iter().filter(grows).min_by_key(|shortage| shortage.requested <= shortage.capacity)
 }
 

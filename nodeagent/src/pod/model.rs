@@ -91,11 +91,17 @@ pub fn restart_policy(pod: &Pod) -> RestartPolicy {
 /// The init containers and sidecars, in order.
 pub fn init_containers(pod: &Pod) -> Vec<DeclaredContainer<'_>> {
     let containers = pod.spec.as_ref().and_then(|spec| spec.init_containers.as_deref()).unwrap_or_default();
-    let role = |container: &Container| match container.restart_policy.as_deref() {
+    containers
+        .iter()
+        .map(|container| DeclaredContainer { role: init_role(container), container: Cow::Borrowed(container) })
+        .collect()
+}
+
+fn init_role(container: &Container) -> Role {
+    match container.restart_policy.as_deref() {
         Some("Always") => Role::Sidecar,
         _ => Role::Init,
-    };
-    containers.iter().map(|container| DeclaredContainer { role: role(container), container: Cow::Borrowed(container) }).collect()
+    }
 }
 
 pub fn regular_containers(pod: &Pod) -> Vec<DeclaredContainer<'_>> {

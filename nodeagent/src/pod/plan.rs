@@ -111,14 +111,14 @@ pub fn terminal_phase(view: PodView<'_>) -> Option<TerminalPhase> {
         _ if must_restart_all(view) => return None,
         _ => {}
     }
-    let final_exit_code = |declared: &DeclaredContainer<'_>| final_exit_code(view, declared);
+
     let failed_init = init_containers(pod)
         .iter()
-        .any(|declared| declared.role == Role::Init && final_exit_code(declared).is_some_and(|code| code != 0));
+        .any(|declared| declared.role == Role::Init && final_exit_code(view, declared).is_some_and(|code| code != 0));
     if failed_init {
         return Some(TerminalPhase::Failed);
     }
-    let codes: Option<Vec<i32>> = regular_containers(pod).iter().map(final_exit_code).collect();
+    let codes: Option<Vec<i32>> = regular_containers(pod).iter().map(|declared| final_exit_code(view, declared)).collect();
     let codes = codes.filter(|codes| !codes.is_empty())?;
     Some(if codes.iter().all(|code| *code == 0) { TerminalPhase::Succeeded } else { TerminalPhase::Failed })
 }
@@ -258,11 +258,7 @@ impl Planner<'_> {
     fn replace_sandbox(&mut self) {
         let view = self.view;
         let was_running = !view.observed.containers.is_empty();
-        let can_restart = |declared: &DeclaredContainer<'_>| {
-            let has_rules = declared.container.restart_policy_rules.iter().flatten().next().is_some();
-            declared.role != Role::Sidecar && (has_rules || declared.restart_policy(view.pod) != RestartPolicy::Never)
-        };
-        let stays_down = was_running && !all_containers(view.pod).iter().any(can_restart);
+        let stays_down = was_running && !all_containers(view.pod).iter().any(|declared| can_restart(view.pod, declared));
         for sandbox in &view.observed.sandboxes {
             let alive = view.observed.running().any(|container| container.sandbox_id == sandbox.id);
             // The new sandbox needs the host ports of the old one, and perhaps its address.
@@ -377,6 +373,11 @@ impl Planner<'_> {
             }
         }
     }
+}
+
+fn can_restart(pod: &Pod, declared: &DeclaredContainer<'_>) -> bool {
+    let has_rules = declared.container.restart_policy_rules.iter().flatten().next().is_some();
+    declared.role != Role::Sidecar && (has_rules || declared.restart_policy(pod) != RestartPolicy::Never)
 }
 
 #[cfg(test)]

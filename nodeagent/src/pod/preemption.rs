@@ -22,10 +22,9 @@ pub fn victims(
     mut running: Vec<(&Arc<Pod>, &PodRequests)>,
 ) -> Result<Vec<Arc<Pod>>, PodFailure> {
     running.retain(|(other, _)| priority(other) < priority(pod));
-    let frees = |demand: &PodRequests| shortages.iter().map(|shortage| demand.of(&shortage.resource)).collect::<Vec<_>>();
     let mut surpluses = Vec::new();
     for shortage in shortages {
-        let freed = running.iter().map(|(_, demand)| demand.of(&shortage.resource)).fold(0, i64::saturating_add);
+        let freed = running.iter().map(|(_, requests)| requests.amount_of(&shortage.resource)).fold(0, i64::saturating_add);
         if freed < shortage.missing() {
             let message = format!(
                 "Unexpected error while attempting to recover from admission failure: preemption: error finding a set of pods to \
@@ -37,9 +36,12 @@ pub fn victims(
         }
         surpluses.push(freed - shortage.missing());
     }
-    running.sort_by_cached_key(|(other, demand)| (qos_class(other), frees(demand), std::cmp::Reverse(priority(other))));
-    running.retain(|(_, demand)| {
-        let if_spared: Vec<i64> = surpluses.iter().zip(frees(demand)).map(|(surplus, freed)| surplus - freed).collect();
+    running.sort_by_cached_key(|(other, requests)| {
+        (qos_class(other), freed_amounts(shortages, requests), std::cmp::Reverse(priority(other)))
+    });
+    running.retain(|(_, requests)| {
+        let if_spared: Vec<i64> =
+            surpluses.iter().zip(freed_amounts(shortages, requests)).map(|(surplus, freed)| surplus - freed).collect();
         let is_needed = if_spared.iter().any(|surplus| *surplus < 0);
         if !is_needed {
             surpluses = if_spared;
@@ -47,4 +49,9 @@ pub fn victims(
         is_needed
     });
     Ok(running.into_iter().map(|(victim, _)| Arc::clone(victim)).collect())
+}
+
+/// How much of each short resource becomes free when a pod with these requests stops.
+fn freed_amounts(shortages: &[Shortage], requests: &PodRequests) -> Vec<i64> {
+    shortages.iter().map(|shortage| requests.amount_of(&shortage.resource)).collect::<Vec<_>>()
 }

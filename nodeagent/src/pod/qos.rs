@@ -3,10 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::{
-    api::core::v1::{Container, Pod},
-    apimachinery::pkg::api::resource::Quantity,
-};
+use k8s_openapi::api::core::v1::{Container, Pod};
 
 use super::model::to_nanos;
 use crate::pod::model::{Role, all_containers};
@@ -52,30 +49,37 @@ fn compute(pod: &Pod) -> QosClass {
     let all_declared = all_containers(pod);
     let containers: Vec<&Container> =
         all_declared.iter().filter(|declared| declared.role != Role::Ephemeral).map(|declared| &*declared.container).collect();
-    let amounts = |container: &Container, list: ResourceList| -> BTreeMap<String, i128> {
-        let resources = container.resources.as_ref();
-        let quantities = match list {
-            ResourceList::Requests => resources.and_then(|resources| resources.requests.as_ref()),
-            ResourceList::Limits => resources.and_then(|resources| resources.limits.as_ref()),
-        };
-        let counted = |(name, quantity): (&String, &Quantity)| {
-            let amount = to_nanos(&quantity.0)?;
-            (amount > 0 && matches!(name.as_str(), "cpu" | "memory")).then(|| (name.clone(), amount))
-        };
-        quantities.into_iter().flatten().filter_map(counted).collect()
-    };
     let nothing = containers.iter().all(|container| {
-        amounts(container, ResourceList::Requests).is_empty() && amounts(container, ResourceList::Limits).is_empty()
+        qos_amounts(container, ResourceList::Requests).is_empty() && qos_amounts(container, ResourceList::Limits).is_empty()
     });
     if nothing {
         return QosClass::BestEffort;
     }
     let guaranteed = containers.iter().all(|container| {
-        let limits = amounts(container, ResourceList::Limits);
-        let requests = amounts(container, ResourceList::Requests);
+        let limits = qos_amounts(container, ResourceList::Limits);
+        let requests = qos_amounts(container, ResourceList::Requests);
         limits.len() == 2 && requests.iter().all(|(name, amount)| limits.get(name) == Some(amount))
     });
     if guaranteed { QosClass::Guaranteed } else { QosClass::Burstable }
+}
+
+/// The CPU and memory amounts that are greater than zero. No other resource affects the QoS class.
+fn qos_amounts(container: &Container, list: ResourceList) -> BTreeMap<String, i128> {
+    let resources = container.resources.as_ref();
+    let quantities = match list {
+        ResourceList::Requests => resources.and_then(|resources| resources.requests.as_ref()),
+        ResourceList::Limits => resources.and_then(|resources| resources.limits.as_ref()),
+    };
+    let mut amounts = BTreeMap::new();
+    for (name, quantity) in quantities.into_iter().flatten() {
+        if let Some(amount) = to_nanos(&quantity.0)
+            && amount > 0
+            && matches!(name.as_str(), "cpu" | "memory")
+        {
+            amounts.insert(name.clone(), amount);
+        }
+    }
+    amounts
 }
 
 #[derive(Clone, Copy)]

@@ -81,33 +81,41 @@ pub fn container_resources(
     memory_capacity_bytes: u64,
     huge_pages: &BTreeMap<u64, u64>,
 ) -> ContainerResources {
-    let limit = |resource: &str| own_limit(container, resource).or_else(|| pod_level_limit(pod, resource));
-    let huge_page_limit = |size: &u64| (*size, limit(&huge_pages_resource(*size)).map_or(0, i64::unsigned_abs));
+    let huge_page_limit =
+        |size: &u64| (*size, effective_limit(pod, container, &huge_pages_resource(*size)).map_or(0, i64::unsigned_abs));
     ContainerResources {
         cpu_shares: Some(shares(request(container, "cpu").and_then(to_millis).unwrap_or(0))),
-        cpu_quota_us: limit("cpu").map(quota),
-        cpu_period_us: limit("cpu").map(|_| CPU_PERIOD_US),
-        memory_limit_bytes: limit("memory"),
+        cpu_quota_us: effective_limit(pod, container, "cpu").map(quota),
+        cpu_period_us: effective_limit(pod, container, "cpu").map(|_| CPU_PERIOD_US),
+        memory_limit_bytes: effective_limit(pod, container, "memory"),
         pids_limit: None,
         huge_pages: huge_pages.keys().map(huge_page_limit).collect(),
         oom_score_adj: oom_score(pod, container, memory_capacity_bytes),
     }
 }
 
+fn effective_limit(pod: &Pod, container: &Container, resource: &str) -> Option<i64> {
+    own_limit(container, resource).or_else(|| pod_level_limit(pod, resource))
+}
+
 /// The cgroup settings of a whole pod (`pkg/kubelet/cm/helpers_linux.go: ResourceConfigForPod`): its own requests and limits, or
 /// else the sums of its containers'. It has no limit if one container has none.
 pub fn pod_resources(pod: &Pod) -> PodResources {
-    let overhead = |resource| amount_in(model::spec(pod).overhead.as_ref(), resource).unwrap_or(0);
-    let limit = |resource| {
-        let limit = pod_level_limit(pod, resource).or_else(|| peak_sum(pod, |container| own_limit(container, resource)))?;
-        Some(limit.saturating_add(overhead(resource)))
-    };
     let cpu = |container: &Container| Some(request(container, "cpu").and_then(to_millis).unwrap_or(0));
     PodResources {
         cpu_shares: Some(shares(peak_sum(pod, cpu).unwrap_or(0).max(pod_request(pod, "cpu")))),
-        cpu_quota_us: limit("cpu").map(quota),
-        memory_limit_bytes: limit("memory"),
+        cpu_quota_us: limit_with_overhead(pod, "cpu").map(quota),
+        memory_limit_bytes: limit_with_overhead(pod, "memory"),
     }
+}
+
+fn limit_with_overhead(pod: &Pod, resource: &str) -> Option<i64> {
+    let limit = pod_level_limit(pod, resource).or_else(|| peak_sum(pod, |container| own_limit(container, resource)))?;
+    Some(limit.saturating_add(overhead(pod, resource)))
+}
+
+fn overhead(pod: &Pod, resource: &str) -> i64 {
+    amount_in(model::spec(pod).overhead.as_ref(), resource).unwrap_or(0)
 }
 
 /// The cgroup settings of all pods together. They may use more CPU as long as nothing else needs it.
@@ -152,9 +160,12 @@ fn oom_score(pod: &Pod, container: &Container, memory_capacity_bytes: u64) -> i3
     if model::is_critical(pod) {
         return -997;
     }
-    let memory = |container: &Container| request(container, "memory").and_then(to_units).unwrap_or(0);
-    let served = is_sidecar(container).then(|| model::spec(pod).containers.iter().map(memory).min());
-    let memory_request = memory(container).max(served.flatten().unwrap_or(0));
+    let mut memory_request = requested_memory(container).max(0);
+    if is_sidecar(container) {
+        // A sidecar must not be killed before the regular containers that it serves.
+        let smallest_regular = model::spec(pod).containers.iter().map(requested_memory).min();
+        memory_request = memory_request.max(smallest_regular.unwrap_or(0));
+    }
     match qos_class(pod) {
         QosClass::Guaranteed => -997,
         QosClass::BestEffort => 1000,
@@ -164,6 +175,10 @@ fn oom_score(pod: &Pod, container: &Container, memory_capacity_bytes: u64) -> i3
             i32::try_from(score.clamp(3, 999)).unwrap_or(999)
         }
     }
+}
+
+fn requested_memory(container: &Container) -> i64 {
+    request(container, "memory").and_then(to_units).unwrap_or(0)
 }
 
 #[cfg(test)]

@@ -240,8 +240,10 @@ impl Generator<'_> {
                 || terminal_phase(view).is_some())
         {
             status.state = Some(ApiState { terminated: Some(terminated.clone()), ..ApiState::default() });
-            (status.container_id, status.image_id) = (old.container_id.clone(), old.image_id.clone());
-            (status.restart_count, status.last_state) = (old.restart_count, old.last_state.clone());
+            status.container_id = old.container_id.clone();
+            status.image_id = old.image_id.clone();
+            status.restart_count = old.restart_count;
+            status.last_state = old.last_state.clone();
             status.ready = declared.role == Role::Init && terminated.exit_code == 0;
             return status;
         }
@@ -288,11 +290,7 @@ impl Generator<'_> {
     }
 
     fn has_run(&self, declared: &DeclaredContainer<'_>) -> bool {
-        let ran = |status: &ApiContainerStatus| {
-            status.state.as_ref().is_some_and(|state| state.waiting.is_none())
-                || status.last_state.as_ref().is_some_and(|state| state.terminated.is_some())
-        };
-        self.view.observed.latest(declared.name()).is_some() || self.previous_container(declared.name()).is_some_and(ran)
+        self.view.observed.latest(declared.name()).is_some() || self.previous_container(declared.name()).is_some_and(shows_a_run)
     }
 
     fn previous_container(&self, name: &str) -> Option<&ApiContainerStatus> {
@@ -360,11 +358,7 @@ impl Generator<'_> {
             return if clean { "Succeeded" } else { "Failed" };
         }
         let initializing = !init.is_empty() && !is_initialized(view) && view.tracked.termination.is_none();
-        let never_ran = |status: &ApiContainerStatus| {
-            status.state.as_ref().is_none_or(|state| state.waiting.is_some())
-                && status.last_state.as_ref().is_none_or(|state| state.terminated.is_none())
-        };
-        if initializing || regular.iter().any(never_ran) { "Pending" } else { "Running" }
+        if initializing || regular.iter().any(has_never_run) { "Pending" } else { "Running" }
     }
 
     fn previous_phase(&self) -> &'static str {
@@ -375,6 +369,16 @@ impl Generator<'_> {
             _ => "Running",
         }
     }
+}
+
+fn has_never_run(status: &ApiContainerStatus) -> bool {
+    status.state.as_ref().is_none_or(|state| state.waiting.is_some())
+        && status.last_state.as_ref().is_none_or(|state| state.terminated.is_none())
+}
+
+fn shows_a_run(status: &ApiContainerStatus) -> bool {
+    status.state.as_ref().is_some_and(|state| state.waiting.is_none())
+        || status.last_state.as_ref().is_some_and(|state| state.terminated.is_some())
 }
 
 fn api_user(user: &ContainerUser) -> ApiUser {

@@ -24,19 +24,18 @@ pub struct ScrapeTarget {
 impl ScrapeTarget {
     /// `address` must come from the runtime or the node, and not from the pod's status, which clients can write.
     pub fn of(pod: &Pod, address: IpAddr) -> Result<Self, &'static str> {
-        let annotation = |name: &str| pod.metadata.annotations.as_ref()?.get(name).map(String::as_str);
-        if annotation("prometheus.io/scrape") != Some("true") {
+        if annotation(pod, "prometheus.io/scrape") != Some("true") {
             return Err("prometheus.io/scrape is not \"true\"");
         }
         let declared = model::tcp_ports(pod);
-        let port = match annotation("prometheus.io/port") {
+        let port = match annotation(pod, "prometheus.io/port") {
             Some(text) => text.parse().or(Err("prometheus.io/port is not a port number"))?,
             None => *declared.first().ok_or("the pod has neither prometheus.io/port nor a TCP port")?,
         };
         if model::host_network(pod) && !declared.contains(&port) {
             return Err("a pod on the node's network must declare the port of its metrics");
         }
-        let path = format!("/{}", annotation("prometheus.io/path").unwrap_or("metrics").trim_start_matches('/'));
+        let path = format!("/{}", annotation(pod, "prometheus.io/path").unwrap_or("metrics").trim_start_matches('/'));
         Ok(Self { address: SocketAddr::new(address, port), path: path.parse().or(Err("prometheus.io/path is not a path"))? })
     }
 
@@ -58,4 +57,8 @@ impl ScrapeTarget {
         }
         Ok(sum.finish())
     }
+}
+
+fn annotation<'a>(pod: &'a Pod, name: &str) -> Option<&'a str> {
+    pod.metadata.annotations.as_ref()?.get(name).map(String::as_str)
 }

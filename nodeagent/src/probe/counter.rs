@@ -23,18 +23,22 @@ pub struct Timing {
 
 impl Timing {
     pub fn of(probe: &Probe) -> Self {
-        let number = |value: Option<i32>, default: u32| {
-            value.and_then(|value| u32::try_from(value).ok()).filter(|value| *value > 0).unwrap_or(default)
-        };
-        let seconds = |value, default| Duration::from_secs(u64::from(number(value, default)));
         Self {
-            initial_delay: seconds(probe.initial_delay_seconds, 0),
-            period: seconds(probe.period_seconds, 10),
-            timeout: seconds(probe.timeout_seconds, 1),
-            success_threshold: number(probe.success_threshold, 1),
-            failure_threshold: number(probe.failure_threshold, 3),
+            initial_delay: seconds_or(probe.initial_delay_seconds, 0),
+            period: seconds_or(probe.period_seconds, 10),
+            timeout: seconds_or(probe.timeout_seconds, 1),
+            success_threshold: positive_or(probe.success_threshold, 1),
+            failure_threshold: positive_or(probe.failure_threshold, 3),
         }
     }
+}
+
+fn seconds_or(value: Option<i32>, default: u32) -> Duration {
+    Duration::from_secs(u64::from(positive_or(value, default)))
+}
+
+fn positive_or(value: Option<i32>, default: u32) -> u32 {
+    value.and_then(|value| u32::try_from(value).ok()).filter(|value| *value > 0).unwrap_or(default)
 }
 
 /// Counts equal results in a row.

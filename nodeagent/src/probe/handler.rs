@@ -14,7 +14,7 @@ use crate::{
     pod::{backoff::go_duration, expansion::expand},
     probe::{
         MAX_OUTPUT_BYTES, USER_AGENT, grpc,
-        http::{self, Cause, HttpError, Request},
+        http::{self, HttpCause, HttpError, Request},
         tcp,
     },
 };
@@ -139,7 +139,7 @@ impl ProbeTarget<'_> {
         let response = match timeout_at(deadline, http::get(&request)).await {
             Ok(Ok(response)) => response,
             Ok(Err(error)) => return Ok(ProbeReport::Failure(error.to_string())),
-            Err(_) => return Ok(ProbeReport::Failure(HttpError::new(&request, Cause::Timeout).to_string())),
+            Err(_) => return Ok(ProbeReport::Failure(HttpError::new(&request, HttpCause::Timeout).to_string())),
         };
         let status = response.status;
         let body = match timeout_at(deadline, response.body()).await {

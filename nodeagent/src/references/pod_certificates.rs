@@ -1,7 +1,7 @@
 //! Requests and renews the certificate of a `podCertificate` projection (KEP-4317).
 //!
-//! Each certificate gets a new key, which is written only to the pod's volume in memory. A request that is denied, or that no signer
-//! handles, is deleted by the masters after 15 minutes. The node then makes another one.
+//! Each certificate gets a new key, which is written only to the pod's volume in memory. A request that is denied, or that no
+//! signer handles, is deleted by the masters after 15 minutes. The node then makes another one.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
-//! What pods get to know about Services: environment variables with their addresses (`enableServiceLinks`), and the address of the
-//! cluster's DNS.
+//! What pods get to know about Services: environment variables with their addresses (`enableServiceLinks`), and the address of
+//! the cluster's DNS.
 //!
-//! The rules for the variables are in the Kubernetes documentation ("Accessing the Service", "Environment variables"), the names and formats in
-//! `pkg/kubelet/envvars`.
+//! The rules for the variables are in the Kubernetes documentation ("Accessing the Service", "Environment variables"), the names
+//! and formats in `pkg/kubelet/envvars`.
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 

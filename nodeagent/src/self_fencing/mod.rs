@@ -1,12 +1,12 @@
 //! Self-fencing: a node that may have been given up stops its pods with state, so that the leader can start them elsewhere.
 //! [`trireme_placement::self_fencing`] has the protocol, and [`crate::fence`] the state.
 //!
-//! `lease.rs` renews the lease, with the help of `peers.rs`. `pods.rs` decides which pods depend on it. This file stops those pods when
-//! the lease ends, and the watchdog resets the machine if that fails.
+//! `lease.rs` renews the lease, with the help of `peers.rs`. `pods.rs` decides which pods depend on it. This file stops those
+//! pods when the lease ends, and the watchdog resets the machine if that fails.
 //!
 //! - **Invariant**: a pod with state starts only while the lease holds, and only if the API still has it at that time.
-//! - **Invariant**: after the end of the lease, the watchdog is fed only when those pods have stopped and their volumes are unmounted.
-//!   Data that is still in the page cache would otherwise reach the volume when the network returns.
+//! - **Invariant**: after the end of the lease, the watchdog is fed only when those pods have stopped and their volumes are
+//!   unmounted. Data that is still in the page cache would otherwise reach the volume when the network returns.
 
 mod lease;
 pub mod peers;
@@ -80,5 +80,5 @@ fn stop_pod(agent: &AgentContext, uid: &str) {
         disruption: Some(MESSAGE.to_owned()),
     };
     // `can_write` notices when it has stopped.
-    drop(agent.ledger.end(uid, kill_request));
+    drop(agent.ledger.kill(uid, kill_request));
 }

@@ -27,8 +27,8 @@ use crate::{context::AgentContext, fence::SelfFencingConfig};
 const MAX_PEERS: usize = 5;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Ready nodes with self-fencing, spread over the other zones. Nodes of the same zone would be cut off together with this one, so they
-/// are peers only if no other zone has a candidate.
+/// Ready nodes with self-fencing, spread over the other zones. Nodes of the same zone would be cut off together with this one, so
+/// they are peers only if no other zone has a candidate.
 pub fn choose(own: &Node, all_nodes: &[Arc<Node>]) -> BTreeSet<String> {
     let own_name = name(&own.metadata);
     let mut by_zone: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -87,8 +87,8 @@ async fn ask(config: &SelfFencingConfig, peer: &str, own_name: &str) -> io::Resu
     Ok(response.status())
 }
 
-/// `GET /fencing/{node}`. The response comes from the same cache as [`seen_taints`], so a node never renews the lease of another one
-/// after it has told the leader that it has seen the taint.
+/// `GET /fencing/{node}`. The response comes from the same cache as [`seen_taints`], so a node never renews the lease of another
+/// one after it has told the leader that it has seen the taint.
 pub async fn respond(State(agent): State<Arc<AgentContext>>, Path(node): Path<String>) -> StatusCode {
     match agent.fence.as_ref().and_then(|fence| fence.config.nodes.get(&ObjectKey::new("", node))) {
         Some(node) if taint_time(&node).is_none() => StatusCode::OK,

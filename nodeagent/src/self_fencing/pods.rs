@@ -22,8 +22,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Whether the pod must never run on two nodes at once, so that this node must stop it when it loses its lease.
 ///
-/// A node cannot read Deployments, so it does not know about the `Recreate` strategy. The pod of a DaemonSet is exempt: it is never
-/// started on another node, and it may be the driver that unmounts the volumes.
+/// A node cannot read Deployments, so it does not know about the `Recreate` strategy. The pod of a DaemonSet is exempt: it is
+/// never started on another node, and it may be the driver that unmounts the volumes.
 fn needs_fencing(pod: &Pod) -> bool {
     let is_of_daemon_set = controller_of(&pod.metadata).is_some_and(|owner| owner.kind == "DaemonSet");
     !is_of_daemon_set && !model::has_ended(pod) && must_not_run_twice(&PodSummary::of(pod), None)
@@ -38,8 +38,8 @@ pub fn adopt(agent: &AgentContext, pod: &Pod) {
     }
 }
 
-/// Returns when the pod may start its containers. A pod that needs fencing waits until the node holds its lease, and until the API
-/// confirms that the pod still exists. If the API does not have the pod, this never returns, so the caller must cancel it.
+/// Returns when the pod may start its containers. A pod that needs fencing waits until the node holds its lease, and until the
+/// API confirms that the pod still exists. If the API does not have the pod, this never returns, so the caller must cancel it.
 pub async fn wait_for_fencing_lease(agent: &AgentContext, pod: &Pod) {
     let Some(fence) = &agent.fence else { return };
     if !needs_fencing(pod) {
@@ -57,7 +57,8 @@ pub async fn wait_for_fencing_lease(agent: &AgentContext, pod: &Pod) {
     }
 }
 
-/// Returns whether the pod still exists. The watch of a node that was cut off may still deliver a pod that the leader has deleted.
+/// Returns whether the pod still exists. The watch of a node that was cut off may still deliver a pod that the leader has
+/// deleted.
 async fn check_with_api(agent: &AgentContext, fence: &Fence, pod: &Pod) -> kube::Result<bool> {
     let key = ObjectKey::of(pod);
     let stored = Api::<Pod>::namespaced(agent.client.clone(), &key.namespace).get_opt(&key.name).await?;

@@ -96,14 +96,22 @@ pub(super) async fn attach(
 }
 
 fn stream_options(query: &[(String, String)]) -> Result<StreamOptions, Refusal> {
-    let is_set = |name: &str| query.iter().find(|(own, _)| own == name).is_some_and(|(_, value)| value == "1");
-    let tty = is_set("tty");
-    let options = StreamOptions { stdin: is_set("input"), stdout: is_set("output"), stderr: is_set("error") && !tty, tty };
+    let tty = is_set(query, "tty");
+    let options = StreamOptions {
+        stdin: is_set(query, "input"),
+        stdout: is_set(query, "output"),
+        stderr: is_set(query, "error") && !tty,
+        tty,
+    };
     if options.stdin || options.stdout || options.stderr {
         Ok(options)
     } else {
         Err(refuse(StatusCode::BAD_REQUEST, "you must specify at least 1 of stdin, stdout, stderr"))
     }
+}
+
+fn is_set(query: &[(String, String)], name: &str) -> bool {
+    query.iter().find(|(own, _)| own == name).is_some_and(|(_, value)| value == "1")
 }
 
 /// Responds to the request, and serves its connection in a task. At the shutdown, the client is told that the command has failed.

@@ -85,8 +85,8 @@ fn pods_with_addresses(agent: &AgentContext, is_wanted: impl Fn(&[PodIP]) -> boo
     found
 }
 
-/// Whether the runtime gave the address to a running pod. Asking the runtime about every pod is slow, so the pods' statuses select
-/// the candidates.
+/// Whether the runtime gave the address to a running pod. Asking the runtime about every pod is slow, so the pods' statuses
+/// select the candidates.
 async fn belongs_to_pod(agent: &AgentContext, address: IpAddr) -> Result<bool, RuntimeError> {
     let mut pods = pods_with_addresses(agent, |addresses| addresses.iter().any(|own| own.ip.parse() == Ok(address)));
     // The masters may know a new pod's address before this agent sees it in the status.

@@ -25,7 +25,6 @@ pub(super) async fn belong_to_pods(agent: &AgentContext, port: u16) -> bool {
 
 fn belong_to_containers(first_processes: &[u32], port: u16) -> bool {
     let mut unclaimed = listening_sockets(port);
-    let cgroups_of = |process: &Path| fs::read_to_string(process.join("cgroup")).ok();
     let containers: HashSet<String> =
         first_processes.iter().filter_map(|id| cgroups_of(&Path::new("/proc").join(id.to_string()))).collect();
     if unclaimed.is_empty() || containers.is_empty() {
@@ -40,6 +39,10 @@ fn belong_to_containers(first_processes: &[u32], port: u16) -> bool {
         }
     }
     unclaimed.is_empty()
+}
+
+fn cgroups_of(process: &Path) -> Option<String> {
+    fs::read_to_string(process.join("cgroup")).ok()
 }
 
 /// The sockets that listen on the port at any address, as the links in `/proc/N/fd` name them.

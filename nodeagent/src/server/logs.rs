@@ -100,20 +100,20 @@ fn choose_instance(pod: &Pod, observed: &ObservedPod, container: &str, options: 
         let waiting = waiting_reason(pod, container);
         // While the container waits for its next start, its last instance counts as the previous one.
         let previous = if waiting.is_some() && latest_exited.is_some() { latest_exited } else { instances.nth(1) };
-        let missing =
-            || refuse(StatusCode::BAD_REQUEST, format!("previous terminated container {container:?} in pod {name:?} not found"));
-        return previous.cloned().ok_or_else(missing);
+        return previous.cloned().ok_or_else(|| {
+            refuse(StatusCode::BAD_REQUEST, format!("previous terminated container {container:?} in pod {name:?} not found"))
+        });
     }
-    let waiting = || {
-        let state = match waiting_reason(pod, container) {
-            None if model::has_ended(pod) => "is terminated".to_owned(),
-            Some("ErrImagePull") => "is waiting to start: image can't be pulled".to_owned(),
-            Some("ImagePullBackOff") => "is waiting to start: trying and failing to pull image".to_owned(),
-            reason => format!("is waiting to start: {}", reason.unwrap_or("ContainerCreating")),
-        };
-        refuse(StatusCode::BAD_REQUEST, format!("container {container:?} in pod {name:?} {state}"))
+    if let Some(latest) = instances.next() {
+        return Ok(latest.clone());
+    }
+    let state = match waiting_reason(pod, container) {
+        None if model::has_ended(pod) => "is terminated".to_owned(),
+        Some("ErrImagePull") => "is waiting to start: image can't be pulled".to_owned(),
+        Some("ImagePullBackOff") => "is waiting to start: trying and failing to pull image".to_owned(),
+        reason => format!("is waiting to start: {}", reason.unwrap_or("ContainerCreating")),
     };
-    instances.next().cloned().ok_or_else(waiting)
+    Err(refuse(StatusCode::BAD_REQUEST, format!("container {container:?} in pod {name:?} {state}")))
 }
 
 fn waiting_reason<'a>(pod: &'a Pod, container: &str) -> Option<&'a str> {

@@ -58,14 +58,14 @@ pub(super) async fn metrics(State(agent): State<Arc<AgentContext>>) -> Response 
         containers.iter().filter(|container| container.state == ContainerState::Running).collect();
     let pods: HashSet<&str> = running.iter().map(|container| container.pod.uid.as_str()).collect();
     let mut registry = claim_metrics(&agent).await;
-    let mut add = |name: &str, help: &str, value: usize| {
-        let gauge: Gauge = Gauge::default();
-        gauge.set(i64::try_from(value).unwrap_or(i64::MAX));
-        registry.register(name, help, gauge);
-    };
-    add("kubelet_running_pods", "Number of pods that have a running container", pods.len());
-    add("kubelet_running_containers", "Number of containers currently running", running.len());
-    add("kubelet_desired_pods", "The number of pods the kubelet is being instructed to run", agent.pods.read().len());
+    add_gauge(&mut registry, "kubelet_running_pods", "Number of pods that have a running container", pods.len());
+    add_gauge(&mut registry, "kubelet_running_containers", "Number of containers currently running", running.len());
+    add_gauge(
+        &mut registry,
+        "kubelet_desired_pods",
+        "The number of pods the kubelet is being instructed to run",
+        agent.pods.read().len(),
+    );
     agent.counters.register(&mut registry);
     let NodeAgentConfig { name, kubelet_version, .. } = &agent.config;
     add_labels(&mut registry, "kubelet_node_name", "The name of the node", [("node", name)]);
@@ -77,6 +77,12 @@ pub(super) async fn metrics(State(agent): State<Arc<AgentContext>>) -> Response 
         registry.register(name, help, ConstCounter::new(value));
     }
     respond_after(more.text().await, &registry)
+}
+
+fn add_gauge(registry: &mut Registry, name: &str, help: &str, value: usize) {
+    let gauge: Gauge = Gauge::default();
+    gauge.set(i64::try_from(value).unwrap_or(i64::MAX));
+    registry.register(name, help, gauge);
 }
 
 pub(super) async fn probes(State(agent): State<Arc<AgentContext>>) -> Response {

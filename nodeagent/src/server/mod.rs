@@ -49,7 +49,8 @@ use crate::{context::AgentContext, pod_metrics::Scraper, self_fencing::peers};
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Everybody can connect without a certificate. Such clients must not use up the agent's file descriptors.
 const CONNECTIONS_WITHOUT_CERTIFICATE_LIMIT: usize = 128;
-/// Then such a connection takes no new requests, and after the same time again it ends. Silent ones would keep their permits forever.
+/// Then such a connection takes no new requests, and after the same time again it ends. Silent ones would keep their permits
+/// forever.
 const CONNECTION_WITHOUT_CERTIFICATE_AGE: Duration = Duration::from_secs(60);
 
 /// Serves until `shutdown`.
@@ -74,7 +75,12 @@ async fn connection(
 ) {
     let Some(stream) = handshake(stream, peer, tls).await else { return };
     let certificate = Identity::of_client(stream.get_ref().1);
-    let Ok(permit) = certificate.is_none().then(|| permits.try_acquire()).transpose() else { return };
+    let permit = if certificate.is_some() {
+        None
+    } else {
+        let Ok(permit) = permits.try_acquire() else { return };
+        Some(permit)
+    };
     let routes = routes.layer(Extension(certificate));
     let mut builder = Builder::new(TokioExecutor::new());
     // Limits the time for the headers of a request.
@@ -119,7 +125,7 @@ fn router(agent: Arc<AgentContext>, streams: OpenStreams) -> Router {
         .route("/images", get(images::list).post(images::load).delete(images::remove))
         .route("/fencing/{node}", get(peers::respond))
         .route("/healthz", get(async || "ok"))
-        // Without one of its own, the merged router would answer unknown paths before the caller is checked.
+        // Without one of its own, the merged router would respond to unknown paths before the caller is checked.
         .fallback(StatusCode::NOT_FOUND)
         .layer(Extension(streams))
         .layer(from_fn_with_state(Arc::new(Access::new(&agent)), authorize))

@@ -113,16 +113,19 @@ fn open(dirs: &LogDirs, path: &str) -> io::Result<Entry> {
     let target = fs::read_link(root.join(path)).map(|target| dirs.host_path(&target)).unwrap_or_default();
     let relative = Path::new(".").join(target.strip_prefix(root).unwrap_or(Path::new(path)));
     let how = OpenHow::new().flags(OFlag::O_PATH | OFlag::O_CLOEXEC).resolve(ResolveFlag::RESOLVE_BENEATH);
-    let refuse = |why| Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
     let found = match openat2(File::open(root)?, &relative, how) {
-        Err(Errno::EXDEV) => return refuse("the path points outside /var/log"),
+        Err(Errno::EXDEV) => return forbidden("the path points outside /var/log"),
         found => File::from(found?),
     };
     match found.metadata()? {
         metadata if metadata.is_dir() => listing(&descriptor(&found)).map(Entry::Listing),
         metadata if metadata.is_file() => File::open(descriptor(&found)).map(Entry::File),
-        _ => refuse("the path is not a regular file"),
+        _ => forbidden("the path is not a regular file"),
     }
+}
+
+fn forbidden(why: &str) -> io::Result<Entry> {
+    Err(io::Error::new(io::ErrorKind::PermissionDenied, why))
 }
 
 fn listing(dir: &Path) -> io::Result<String> {

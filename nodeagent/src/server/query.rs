@@ -2,11 +2,12 @@
 
 /// Parses `a=b&c=d` and decodes percent-encoding and `+`.
 pub(super) fn decode_query(query: &str) -> Vec<(String, String)> {
-    let pair = |pair: &str| {
-        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        (decode(name), decode(value))
-    };
-    query.split('&').filter(|text| !text.is_empty()).map(pair).collect()
+    query.split('&').filter(|text| !text.is_empty()).map(decode_pair).collect()
+}
+
+fn decode_pair(pair: &str) -> (String, String) {
+    let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+    (decode(name), decode(value))
 }
 
 fn decode(text: &str) -> String {

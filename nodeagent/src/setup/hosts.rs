@@ -94,8 +94,11 @@ fn alias_lines(aliases: &[HostAlias]) -> String {
     if aliases.is_empty() {
         return String::new();
     }
-    let line = |alias: &HostAlias| format!("{}\t{}\n", alias.ip, alias.hostnames.as_deref().unwrap_or_default().join("\t"));
-    format!("\n# Entries added by HostAliases.\n{}", aliases.iter().map(line).collect::<String>())
+    format!("\n# Entries added by HostAliases.\n{}", aliases.iter().map(alias_line).collect::<String>())
+}
+
+fn alias_line(alias: &HostAlias) -> String {
+    format!("{}\t{}\n", alias.ip, alias.hostnames.as_deref().unwrap_or_default().join("\t"))
 }
 
 #[cfg(test)]

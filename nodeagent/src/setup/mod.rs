@@ -1,5 +1,5 @@
-//! Prepares what a pod needs before its containers start: images, environment, DNS, hosts, and the configurations for the runtime.
-//! Start with [`prepare`].
+//! Prepares what a pod needs before its containers start: images, environment, DNS, hosts, and the configurations for the
+//! runtime. Start with [`prepare`].
 
 pub mod bandwidth;
 pub mod dns;

@@ -59,7 +59,7 @@ pub fn sandbox_config(agent: &AgentContext, pod: &Pod, attempt: u32) -> SandboxC
     let sysctls = spec.security_context.as_ref().and_then(|context| context.sysctls.as_deref()).unwrap_or_default();
     let ports = model::all_containers(pod).into_iter().flat_map(|declared| declared.container.ports.clone().unwrap_or_default());
     let user_namespace = match &agent.config.data_dir {
-        Some(data_dir) if spec.host_users == Some(false) => user_namespace::of(data_dir, &identity.uid),
+        Some(data_dir) if spec.host_users == Some(false) => user_namespace::allocated_range(data_dir, &identity.uid),
         _ => None,
     };
     let selinux = spec.security_context.as_ref().and_then(|context| context.se_linux_options.clone());

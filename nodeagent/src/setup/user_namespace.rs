@@ -15,7 +15,7 @@ const FIRST_ID: u32 = 1 << 28;
 const RANGES: u32 = 12_288;
 
 /// The range of a pod that has one.
-pub fn of(data_dir: &Path, uid: &str) -> Option<IdRange> {
+pub fn allocated_range(data_dir: &Path, uid: &str) -> Option<IdRange> {
     serde_json::from_slice(&fs::read(pod_directory(data_dir, uid).join(FILE)).ok()?).ok()
 }
 
@@ -26,11 +26,12 @@ pub fn of(data_dir: &Path, uid: &str) -> Option<IdRange> {
 pub fn allocate(data_dir: &Path, uid: &str) -> io::Result<IdRange> {
     static ALLOCATING: Mutex<()> = Mutex::new(());
     let _alone = ALLOCATING.lock();
-    if let Some(range) = of(data_dir, uid) {
+    if let Some(range) = allocated_range(data_dir, uid) {
         return Ok(range);
     }
     let pods = names_in(&pods_directory(data_dir))?;
-    let taken: BTreeSet<u32> = pods.iter().filter_map(|other| of(data_dir, other)).map(|range| range.first).collect();
+    let taken: BTreeSet<u32> =
+        pods.iter().filter_map(|other| allocated_range(data_dir, other)).map(|range| range.first).collect();
     // The uid is random, so the nodes of one machine rarely choose the same range either.
     let start = uid.bytes().fold(0, |hash: u32, byte| (hash * 31 + u32::from(byte)) % RANGES);
     let mut candidates = (0..RANGES).map(|step| FIRST_ID + (start + step) % RANGES * IDS_PER_POD);
@@ -54,6 +55,6 @@ mod tests {
         let second = allocate(dir.path(), "BB").unwrap();
         assert_eq!(second.first, first.first + IDS_PER_POD);
         assert_eq!(allocate(dir.path(), "Aa").unwrap(), first);
-        assert_eq!(of(dir.path(), "other"), None);
+        assert_eq!(allocated_range(dir.path(), "other"), None);
     }
 }

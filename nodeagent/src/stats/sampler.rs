@@ -92,35 +92,37 @@ impl Sampler {
 
     /// Simulated containers use nothing.
     async fn simulated_sample(&self) -> Result<Sample, RuntimeError> {
-        let idle = || Usage { nano_cores: Some(0), memory: Some(Memory::default()), ..Usage::default() };
         let mut pods = BTreeMap::new();
         for status in self.runtime.list_containers().await?.into_iter().filter(|status| status.state == ContainerState::Running) {
-            let pod = pods.entry(status.pod.clone()).or_insert_with(|| PodSample { usage: idle(), containers: Vec::new() });
-            pod.containers.push((Arc::new(status), idle()));
+            let pod = pods.entry(status.pod.clone()).or_insert_with(|| PodSample { usage: idle_usage(), containers: Vec::new() });
+            pod.containers.push((Arc::new(status), idle_usage()));
         }
         Ok(Sample {
             time: self.clock.now(),
             agent_started_at: self.started_at,
-            node: idle(),
-            agent: idle(),
-            all_pods: idle(),
+            node: idle_usage(),
+            agent: idle_usage(),
+            all_pods: idle_usage(),
             pods,
         })
     }
+}
+
+fn idle_usage() -> Usage {
+    Usage { nano_cores: Some(0), memory: Some(Memory::default()), ..Usage::default() }
 }
 
 impl SamplerState {
     fn read(&mut self, detail: Detail, time: Timestamp, agent_started_at: Timestamp) -> Sample {
         let now = Instant::now();
         let pods = self.read_pods(detail);
-        let total = |cpu_ns, memory| Usage { cpu_ns, memory: Some(memory), ..Usage::default() };
-        let all_pods = total(self.containers_cpu_ns, total_memory(pods.values().map(|pod| &pod.usage)));
-        let agent = total(machine::own_cpu_ns().unwrap_or(0), machine::own_memory());
+        let all_pods = total_usage(self.containers_cpu_ns, total_memory(pods.values().map(|pod| &pod.usage)));
+        let agent = total_usage(machine::own_cpu_ns().unwrap_or(0), machine::own_memory());
         let mut node = match self.machine {
-            Machine::Own => total(self.cgroups.cpu_ns(Path::new("/")).unwrap_or(0), machine::used_memory()),
+            Machine::Own => total_usage(self.cgroups.cpu_ns(Path::new("/")).unwrap_or(0), machine::used_memory()),
             Machine::Shared => {
                 let memory = Memory { limit_bytes: Some(self.memory_capacity_bytes), ..total_memory([&agent, &all_pods]) };
-                total(agent.cpu_ns.saturating_add(all_pods.cpu_ns), memory)
+                total_usage(agent.cpu_ns.saturating_add(all_pods.cpu_ns), memory)
             }
         };
         node.interfaces = interfaces(std::process::id(), detail);
@@ -169,13 +171,18 @@ impl SamplerState {
     }
 }
 
+fn total_usage(cpu_ns: u64, memory: Memory) -> Usage {
+    Usage { cpu_ns, memory: Some(memory), ..Usage::default() }
+}
+
 fn read_cgroup(cgroups: &Cgroups, cgroup: &Path, detail: Detail) -> Option<Usage> {
     let mut usage = Usage { cgroup: cgroup.to_owned(), cpu_ns: cgroups.cpu_ns(cgroup)?, ..Usage::default() };
     if detail >= Detail::Memory {
         usage.memory = cgroups.memory(cgroup);
     }
     if detail == Detail::All {
-        (usage.cpu_details, usage.threads) = (cgroups.cpu_details(cgroup), cgroups.threads(cgroup));
+        usage.cpu_details = cgroups.cpu_details(cgroup);
+        usage.threads = cgroups.threads(cgroup);
     }
     Some(usage)
 }

@@ -68,7 +68,9 @@ pub fn cadvisor(report: &Report) -> String {
             page.add_cgroup(&labels, usage);
             page.add_start_time(&labels, status);
             let storage = details.storage.get(&identity.uid).and_then(|storage| storage.containers.get(&status.name));
-            if let Some((disk, storage)) = details.disks.writable_layers.zip(storage) {
+            if let Some(disk) = details.disks.writable_layers
+                && let Some(storage) = storage
+            {
                 page.add_disk(&labels, disk, storage.writable_layer.bytes);
             }
         }
@@ -107,8 +109,7 @@ impl Page {
     }
 
     fn add(&mut self, name: &str, labels: &Labels<'_>, value: f64) {
-        let escape = |text: &str| text.replace('\\', r"\\").replace('"', r#"\""#).replace('\n', r"\n");
-        let pairs: Vec<String> = labels.iter().map(|(key, value)| format!("{key}=\"{}\"", escape(value))).collect();
+        let pairs: Vec<String> = labels.iter().map(|(key, value)| format!("{key}=\"{}\"", escape_label_value(value))).collect();
         let labels = if pairs.is_empty() { String::new() } else { format!("{{{}}}", pairs.join(",")) };
         let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
         let lines = self.metrics.entry(name.to_owned()).or_insert_with(|| format!("# TYPE {name} {kind}\n"));
@@ -152,6 +153,10 @@ impl Page {
     fn finish(self) -> String {
         self.metrics.into_values().collect()
     }
+}
+
+fn escape_label_value(text: &str) -> String {
+    text.replace('\\', r"\\").replace('"', r#"\""#).replace('\n', r"\n")
 }
 
 #[cfg(test)]

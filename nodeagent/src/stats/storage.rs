@@ -93,12 +93,11 @@ impl StorageMeter {
     }
 
     pub async fn disks(&self) -> Disks {
-        let disk = |path: &Path| Some(Disk { device: path.metadata().ok()?.dev(), space: file_system(path).ok()? });
         let dirs = self.runtime.storage_dirs().await;
         Disks {
-            node: self.data_dir.as_deref().and_then(disk),
-            images: dirs.as_ref().and_then(|dirs| disk(&dirs.images)),
-            writable_layers: dirs.and_then(|dirs| disk(&dirs.writable_layers)),
+            node: self.data_dir.as_deref().and_then(disk_at),
+            images: dirs.as_ref().and_then(|dirs| disk_at(&dirs.images)),
+            writable_layers: dirs.and_then(|dirs| disk_at(&dirs.writable_layers)),
         }
     }
 
@@ -125,6 +124,10 @@ impl StorageMeter {
         self.ephemeral.retain(&is_known);
         self.persistent.retain(&is_known);
     }
+}
+
+fn disk_at(path: &Path) -> Option<Disk> {
+    Some(Disk { device: path.metadata().ok()?.dev(), space: file_system(path).ok()? })
 }
 
 async fn measure_ephemeral(runtime: Arc<dyn Runtime>, data_dir: PathBuf, pod: PodIdentity) -> PodStorage {

@@ -35,14 +35,10 @@ impl Writer<'_> {
         let Report { sample, details, node_name, .. } = self.report;
         let start = Time(sample.agent_started_at);
         let system = [("kubelet", &sample.agent), ("pods", &sample.all_pods)];
-        let whole = |disk: Disk| TreeUsage {
-            bytes: disk.space.used_bytes,
-            inodes: disk.space.inodes.saturating_sub(disk.space.inodes_free),
-        };
         let runtime = details.disks.images.map(|images| {
             let layers = details.storage.values().map(|pod| pod.writable_layers()).sum();
             json!({
-                "imageFs": self.file_system(Some(images), Some(TreeUsage { bytes: details.images_bytes, ..whole(images) })),
+                "imageFs": self.file_system(Some(images), Some(TreeUsage { bytes: details.images_bytes, ..whole_disk_usage(images) })),
                 "containerFs": self.file_system(details.disks.writable_layers, Some(layers)),
             })
         });
@@ -50,7 +46,7 @@ impl Writer<'_> {
             "nodeName": node_name,
             "startTime": start,
             "systemContainers": system.map(|(name, usage)| self.with_usage(json!({ "name": name, "startTime": start }), usage)),
-            "fs": self.file_system(details.disks.node, details.disks.node.map(whole)),
+            "fs": self.file_system(details.disks.node, details.disks.node.map(whole_disk_usage)),
             "runtime": runtime,
             "rlimit": details.processes.map(|ids| {
                 json!({ "time": self.time, "maxpid": ids.total, "curproc": ids.total - ids.available })
@@ -126,6 +122,10 @@ impl Writer<'_> {
             "pvcRef": volume.claim.as_ref().map(|claim| json!({ "name": claim, "namespace": namespace })),
         })
     }
+}
+
+fn whole_disk_usage(disk: Disk) -> TreeUsage {
+    TreeUsage { bytes: disk.space.used_bytes, inodes: disk.space.inodes.saturating_sub(disk.space.inodes_free) }
 }
 
 fn interface(Interface { name, received, transmitted }: &Interface) -> Value {

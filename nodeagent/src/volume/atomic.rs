@@ -18,9 +18,9 @@ const NEW_DATA: &str = "..data_tmp";
 
 /// Whether a write has changed anything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum WriteOutcome {
     Written,
-    None,
+    Unchanged,
 }
 
 /// Replaces the files in `target` with `payload`, unless they are equal. Calls `prepare` with the directory of the new
@@ -33,7 +33,7 @@ pub fn write(
     payload: &Payload,
     now: Timestamp,
     prepare: impl FnOnce(&Path) -> io::Result<()>,
-) -> io::Result<Change> {
+) -> io::Result<WriteOutcome> {
     for path in payload.keys() {
         let is_inside = path.components().all(|part| matches!(part, Component::Normal(_)));
         if !is_inside || path.as_os_str().is_empty() || path.to_string_lossy().starts_with("..") {
@@ -47,7 +47,7 @@ pub fn write(
         && has_files(current, payload)?
     {
         link_names(target, payload)?;
-        return Ok(Change::None);
+        return Ok(WriteOutcome::Unchanged);
     }
     let name = unused_name(target, now);
     let dir = target.join(&name);
@@ -73,7 +73,7 @@ pub fn write(
     fs::rename(&new_data, target.join(DATA))?;
     link_names(target, payload)?;
     remove_stale(target, payload, &name)?;
-    Ok(Change::Written)
+    Ok(WriteOutcome::Written)
 }
 
 /// Whether a write has been completed.
@@ -94,12 +94,7 @@ fn unused_name(target: &Path, now: Timestamp) -> String {
 
 /// Whether the directory has exactly these files, with this content and these modes.
 fn has_files(dir: &Path, payload: &Payload) -> io::Result<bool> {
-    // Empty files without permissions are the mount points of `nested`.
-    let is_mount_point = |path: &Path| {
-        let metadata = fs::metadata(dir.join(path));
-        !payload.contains_key(path) && metadata.is_ok_and(|file| file.len() == 0 && file.permissions().mode() & 0o777 == 0)
-    };
-    if !files_under(dir, Path::new(""))?.iter().filter(|path| !is_mount_point(path)).eq(payload.keys()) {
+    if !files_under(dir, Path::new(""))?.iter().filter(|path| !is_nested_mount_point(dir, payload, path)).eq(payload.keys()) {
         return Ok(false);
     }
     for (path, file) in payload {
@@ -109,6 +104,12 @@ fn has_files(dir: &Path, payload: &Payload) -> io::Result<bool> {
         }
     }
     Ok(true)
+}
+
+/// Empty files without permissions are the mount points that `nested` creates.
+fn is_nested_mount_point(dir: &Path, payload: &Payload, path: &Path) -> bool {
+    let metadata = fs::metadata(dir.join(path));
+    !payload.contains_key(path) && metadata.is_ok_and(|file| file.len() == 0 && file.permissions().mode() & 0o777 == 0)
 }
 
 fn files_under(dir: &Path, relative: &Path) -> io::Result<BTreeSet<PathBuf>> {
@@ -185,14 +186,14 @@ mod tests {
     fn all_files_change_together() {
         let dir = tempfile::tempdir().unwrap();
         let target = dir.path().join("volume");
-        assert_eq!(write(&target, &payload(&[("a", "1"), ("sub/b", "2")]), at(1), |_| Ok(())).unwrap(), Change::Written);
+        assert_eq!(write(&target, &payload(&[("a", "1"), ("sub/b", "2")]), at(1), |_| Ok(())).unwrap(), WriteOutcome::Written);
         assert_eq!(fs::read_to_string(target.join("a")).unwrap(), "1");
         assert_eq!(fs::read_to_string(target.join("sub/b")).unwrap(), "2");
         assert_eq!(fs::metadata(target.join("a")).unwrap().permissions().mode() & 0o777, 0o640);
         let first = fs::read_link(target.join(DATA)).unwrap();
-        assert_eq!(write(&target, &payload(&[("a", "1"), ("sub/b", "2")]), at(2), |_| Ok(())).unwrap(), Change::None);
+        assert_eq!(write(&target, &payload(&[("a", "1"), ("sub/b", "2")]), at(2), |_| Ok(())).unwrap(), WriteOutcome::Unchanged);
         assert_eq!(fs::read_link(target.join(DATA)).unwrap(), first);
-        assert_eq!(write(&target, &payload(&[("a", "9"), ("c", "3")]), at(3), |_| Ok(())).unwrap(), Change::Written);
+        assert_eq!(write(&target, &payload(&[("a", "9"), ("c", "3")]), at(3), |_| Ok(())).unwrap(), WriteOutcome::Written);
         assert_eq!(fs::read_to_string(target.join("a")).unwrap(), "9");
         assert_eq!(visible(&target), ["a", "c"]);
         assert!(!target.join(first).exists(), "the old files are gone");
@@ -218,7 +219,8 @@ mod tests {
     fn a_path_cannot_leave_the_volume() {
         let dir = tempfile::tempdir().unwrap();
         for path in ["../x", "/etc/passwd", "..data", "a/../../b", ""] {
-            assert!(write(dir.path(), &payload(&[(path, "")]), at(1), |_| Ok(())).is_err(), "{path}");
+            let refused = write(dir.path(), &payload(&[(path, "")]), at(1), |_| Ok(())).unwrap_err();
+            assert_eq!(refused.kind(), io::ErrorKind::InvalidInput, "{path}");
         }
         assert!(visible(dir.path()).is_empty());
     }

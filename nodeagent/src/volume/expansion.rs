@@ -1,5 +1,5 @@
-//! The node's part in the expansion of a claim: it grows the file system after the volume has grown. The claim's status says whose
-//! turn it is (KEP-1790).
+//! The node's part in the expansion of a claim: it grows the file system after the volume has grown. The claim's status says
+//! which component must act next (KEP-1790).
 
 use k8s_openapi::{
     api::core::v1::{PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimStatus, Pod},

@@ -91,7 +91,7 @@ mod tests {
         }
         assert_eq!(names_in(root.path()).unwrap().len(), 2);
 
-        assert!(remove_with_entries(root.path()).is_err());
+        assert_eq!(remove_with_entries(root.path()).unwrap_err().kind(), io::ErrorKind::DirectoryNotEmpty);
         assert!(path("written/tables").exists() && path("written-file").exists());
     }
 }

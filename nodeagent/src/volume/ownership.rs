@@ -54,14 +54,16 @@ impl FsGroup {
 
     /// Lets the group read and write all files of a persistent volume.
     pub fn allow_writing(self, volume: &Path) -> io::Result<()> {
-        let change = || {
-            let root = File::open(volume)?;
-            if self.policy == ChangePolicy::OnRootMismatch && self.has_access(&root.metadata()?, DIR_BITS) {
-                return Ok(());
-            }
-            self.change_all(&root, 0o660)
-        };
-        change().map_err(|error| io::Error::other(format!("failed to apply fsGroup to {}: {error}", volume.display())))
+        self.change_unless_root_matches(volume)
+            .map_err(|error| io::Error::other(format!("failed to apply fsGroup to {}: {error}", volume.display())))
+    }
+
+    fn change_unless_root_matches(self, volume: &Path) -> io::Result<()> {
+        let root = File::open(volume)?;
+        if self.policy == ChangePolicy::OnRootMismatch && self.has_access(&root.metadata()?, DIR_BITS) {
+            return Ok(());
+        }
+        self.change_all(&root, 0o660)
     }
 
     fn has_access(self, metadata: &fs::Metadata, bits: u32) -> bool {

@@ -30,10 +30,10 @@ pub trait VolumePlugin: Sync {
     fn name(&self) -> &'static str;
 
     /// Where the volume will be. `None` for the volumes of other plug-ins. No I/O.
-    fn locate(&self, context: &VolumeContext<'_>, source: Source<'_>) -> Option<Location>;
+    fn locate(&self, context: &VolumeContext<'_>, source: VolumeSource<'_>) -> Option<Location>;
 
     /// Creates or updates the volume. The call is repeated while the pod runs, and completes what a crash has interrupted.
-    fn set_up(&self, context: &VolumeContext<'_>, source: Source<'_>, record: &VolumeRecord) -> io::Result<()>;
+    fn set_up(&self, context: &VolumeContext<'_>, source: VolumeSource<'_>, record: &VolumeRecord) -> io::Result<()>;
 
     /// Whether containers can start with what an earlier call of `set_up` has left, although the last one has failed.
     fn is_usable(&self, _record: &VolumeRecord) -> bool {
@@ -60,7 +60,7 @@ pub struct VolumeContext<'a> {
 }
 
 impl VolumeContext<'_> {
-    pub fn directory(&self, kind: &str, source: Source<'_>) -> PathBuf {
+    pub fn directory(&self, kind: &str, source: VolumeSource<'_>) -> PathBuf {
         volume_directory(self.data_dir, self.uid, kind, source.format.directory_name(&source.volume.name, source.claim))
     }
 
@@ -97,13 +97,13 @@ pub struct PulledImage {
 
 /// A volume of a pod, with the PersistentVolume that it stands for.
 #[derive(Clone, Copy)]
-pub struct Source<'a> {
+pub struct VolumeSource<'a> {
     pub volume: &'a Volume,
     pub claim: Option<&'a ClaimedVolume>,
     pub format: Format,
 }
 
-impl<'a> Source<'a> {
+impl<'a> VolumeSource<'a> {
     pub fn persistent(self) -> Option<&'a PersistentVolumeSpec> {
         self.claim.map(|claim| &*claim.spec)
     }

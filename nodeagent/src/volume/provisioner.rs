@@ -134,14 +134,11 @@ impl Provisioner {
             Retry::new("PersistentVolume", seed),
         );
         let data_dir = self.data_dir.clone();
-        let must_grow = |volume: &PersistentVolume| {
-            size_of(volume).is_some_and(|bytes| VolumeFile(&directory(&data_dir).join(volume.name_any())).is_smaller_than(bytes))
-        };
         let watch = async {
             let mut updates = pin!(updates);
             while let Some(update) = updates.next().await {
                 if let Update::Present(volume) = update
-                    && (is_to_be_emptied(&volume) || must_grow(&volume))
+                    && (is_to_be_emptied(&volume) || must_grow(&data_dir, &volume))
                 {
                     queue.add(volume.name_any());
                 }
@@ -228,6 +225,10 @@ impl Provisioner {
         let patch = Patch::Merge(json!({ "metadata": metadata }));
         self.volumes.patch(&name, &PatchParams::default(), &patch).await.map(drop).doing(|| format!("annotate volume {name}"))
     }
+}
+
+fn must_grow(data_dir: &Path, volume: &PersistentVolume) -> bool {
+    size_of(volume).is_some_and(|bytes| VolumeFile(&directory(data_dir).join(volume.name_any())).is_smaller_than(bytes))
 }
 
 /// The node of a provisioned volume. A copy of such a volume with another name is an ordinary `local` one.

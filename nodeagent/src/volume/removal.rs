@@ -119,8 +119,8 @@ fn paths_two_levels_below(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// The mounts that containers propagate and the mounts of older agents have no record. The machine's list of mounts is long, so it is
-/// read only if such a mount stops the removal.
+/// The mounts that containers propagate and the mounts of older agents have no record. The machine's list of mounts is long, so
+/// it is read only if such a mount stops the removal.
 fn remove_with_mounts(directory: &Path) -> io::Result<()> {
     remove_tree(directory).or_else(|_| unmount_under(directory).and_then(|()| remove_tree(directory)))
 }

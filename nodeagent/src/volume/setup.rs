@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::Volume;
 use serde_json::json;
 
 use super::{
-    plugin::{Source, VolumeContext},
+    plugin::{VolumeContext, VolumeSource},
     plugins::PLUGINS,
     record::{Format, VolumeRecord},
     removal::unmount_volume,
@@ -68,7 +68,7 @@ impl VolumeContext<'_> {
         };
         let known = VolumeRecord::load(self.data_dir, self.uid, &volume.name)?;
         let format = known.as_ref().map_or(Format::CURRENT, |known| known.format);
-        let source = Source { volume, claim: claim.as_ref(), format };
+        let source = VolumeSource { volume, claim: claim.as_ref(), format };
         if let Some(remote) = self.fetched.remote.get(&volume.name) {
             return remote.clone().map_err(|error| io::Error::other(format!("{}: {error}", type_of(source))));
         }
@@ -102,14 +102,14 @@ impl VolumeContext<'_> {
 }
 
 /// The name of the field that gives the volume its type.
-fn type_of(source: Source<'_>) -> String {
+fn type_of(source: VolumeSource<'_>) -> String {
     let fields = source.persistent().map_or_else(|| json!(source.volume), |spec| json!(spec));
     let mut objects =
         fields.as_object().into_iter().flatten().filter(|(_, value)| value.is_object()).map(|(name, _)| name.as_str());
     objects.find(|name| !["capacity", "claimRef", "nodeAffinity"].contains(name)).unwrap_or_default().to_owned()
 }
 
-fn unsupported(source: Source<'_>) -> io::Error {
+fn unsupported(source: VolumeSource<'_>) -> io::Error {
     let kind = type_of(source);
     let message = match kind.as_str() {
         "gitRepo" => "git-repo volume plugin has been disabled; instead of gitRepo, let an init container clone into an emptyDir"

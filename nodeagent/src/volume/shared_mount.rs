@@ -1,5 +1,6 @@
 //! Makes the directory of all pods a shared mount. Mounts that the agent creates in it later are then visible in mount namespaces
-//! that exist already: the namespaces of the sandboxes and of container runtimes. The root of a machine is not a shared mount everywhere.
+//! that exist already: the namespaces of the sandboxes and of container runtimes. The root of a machine is not a shared mount
+//! everywhere.
 
 use std::{fs, io, path::Path};
 

@@ -37,18 +37,19 @@ impl VolumeFile<'_> {
     /// The volume appears complete or not at all.
     pub fn create(&self, bytes: u64) -> io::Result<()> {
         let unfinished = self.beside("new");
-        let create = || {
-            File::create(&unfinished)?.set_len(file_bytes(bytes))?;
-            // Before version 5.19, mkfs.xfs neither knows nor needs the flag.
-            run("mkfs.xfs", &["-q"], &[&unfinished], &[])
-                .or_else(|error| run("mkfs.xfs", &["-q", "--unsupported"], &[&unfinished], &[]).map_err(|_| error))?;
-            // Every user of a pod can write to it.
-            self.while_mounted(&unfinished, |root| fs::set_permissions(root, fs::Permissions::from_mode(0o777)))?;
-            write_atomically(&self.beside("size"), bytes.to_string().as_bytes())?;
-            fs::rename(&unfinished, self.0)
-        };
         remove_tree(&unfinished)?;
-        create().inspect_err(|_| drop(remove_tree(&unfinished)))
+        self.format_and_rename(&unfinished, bytes).inspect_err(|_| drop(remove_tree(&unfinished)))
+    }
+
+    fn format_and_rename(&self, unfinished: &Path, bytes: u64) -> io::Result<()> {
+        File::create(unfinished)?.set_len(file_bytes(bytes))?;
+        // Before version 5.19, mkfs.xfs neither knows nor needs the flag.
+        run("mkfs.xfs", &["-q"], &[unfinished], &[])
+            .or_else(|error| run("mkfs.xfs", &["-q", "--unsupported"], &[unfinished], &[]).map_err(|_| error))?;
+        // Every user of a pod can write to it.
+        self.while_mounted(unfinished, |root| fs::set_permissions(root, fs::Permissions::from_mode(0o777)))?;
+        write_atomically(&self.beside("size"), bytes.to_string().as_bytes())?;
+        fs::rename(unfinished, self.0)
     }
 
     pub fn mount(&self, target: &Path, options: &MountOptions) -> io::Result<()> {

@@ -42,7 +42,8 @@ impl VolumeUsage {
     }
 }
 
-/// Measures the volumes on these media of the node. Leaves out those that fail, for example because they are being removed. Blocking.
+/// Measures the volumes on these media of the node. Leaves out those that fail, for example because they are being removed.
+/// Blocking.
 pub fn of_pod(data_dir: &Path, uid: &str, media: &[Medium]) -> Vec<VolumeUsage> {
     let records = VolumeRecord::of_pod(data_dir, uid).unwrap_or_default();
     let medium = |record: &VolumeRecord| record.location.medium.filter(|medium| record.is_ready && media.contains(medium));

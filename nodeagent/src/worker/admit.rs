@@ -55,8 +55,8 @@ impl Worker {
     /// - It does the next step of a resize.
     /// - It records the failure of a pod that the node has decided to kill. The next plan then terminates the pod.
     ///
-    /// Only a resize changes anything in the runtime. So all other cases return [`Progress::Unchanged`], and the caller goes on to plan
-    /// with what it has observed. A rejection is no error here: it is recorded in `tracked.failure`.
+    /// Only a resize changes anything in the runtime. So all other cases return [`Progress::Unchanged`], and the caller goes on
+    /// to plan with what it has observed. A rejection is no error here: it is recorded in `tracked.failure`.
     pub async fn admit_or_resize(
         &mut self,
         pod: &Arc<Pod>,
@@ -104,8 +104,8 @@ impl Worker {
 async fn wait_for_admission(agent: &AgentContext, pod: &Arc<Pod>) -> Result<(), PodFailure> {
     agent.ledger.initial_pods_counted.wait().await;
     let cached_node = agent.node.subscribe().wait_for(Option::is_some).await.ok().and_then(|node| node.clone());
-    // The scheduler may have seen a newer Node. So the cached Node may admit a pod, but a rejection or a preemption is only decided
-    // on a Node that was just read. Only a critical pod can preempt.
+    // The scheduler may have seen a newer Node. So the cached Node may admit a pod, but a rejection or a preemption is only
+    // decided on a Node that was just read. Only a critical pod can preempt.
     let admitted = if let Some(node) = cached_node
         && !model::is_critical(pod)
         && let Ok(admitted) = try_admit(agent, pod, &node)

@@ -14,7 +14,7 @@ use crate::{
     probe::{
         HOOK_USER_AGENT,
         handler::{PortError, ProbeTarget},
-        http::{self, Cause, HttpError},
+        http::{self, HttpCause, HttpError},
     },
 };
 
@@ -25,7 +25,11 @@ pub enum HookError {
     #[error("Cannot run handler: invalid handler: tcpSocket is not supported in hooks")]
     UnsupportedHandler,
     /// `kind` is `Exec` or `HTTP`, and `action` is the command or the path.
-    #[error("{kind} lifecycle hook ({action}) for Container {} in Pod {} failed - error: {cause}", quote(.container), quote(.pod))]
+    #[error(
+        "{kind} lifecycle hook ({action}) for Container {} in Pod {} failed - error: {cause}",
+        quote(.container),
+        quote(.pod)
+    )]
     Failed { kind: &'static str, action: String, container: String, pod: String, cause: Box<HookCause> },
 }
 
@@ -94,7 +98,7 @@ impl Hooks<'_> {
         let request = self.target.http_request(action, HOOK_USER_AGENT)?;
         let response = match http::get(&request).await {
             Ok(response) => response,
-            Err(error @ HttpError { cause: Cause::NotTls, .. }) => {
+            Err(error @ HttpError { cause: HttpCause::NotTls, .. }) => {
                 let request = request.in_plain_text();
                 let response = http::get(&request).await.map_err(|_| error)?;
                 let authority = request.authority();

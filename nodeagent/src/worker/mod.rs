@@ -134,16 +134,16 @@ impl Worker {
 
     /// Brings the pod closer to its spec, and returns when to look at it again.
     ///
-    /// It reads the sandbox and the containers from the runtime, admits the pod or its new size, and asks [`plan::decide`] what to
-    /// do. It then queues the status and executes the steps, such as creating the sandbox or starting a container. After any
+    /// It reads the sandbox and the containers from the runtime, admits the pod or its new size, and asks [`plan::decide`] what
+    /// to do. It then queues the status and executes the steps, such as creating the sandbox or starting a container. After any
     /// progress the worker calls it again at once, so a pod's start takes several calls. A pod that is gone from the API, or that
     /// has stopped, is only cleaned up.
     ///
     /// Each call begins with what the runtime reports, and not with what the last call intended. So a failed step is simply tried
     /// again, and a restarted agent continues with the containers that it finds.
     ///
-    /// A step that waits, such as an image pull, is interrupted when the pod must stop or the agent shuts down. The steps are boxed,
-    /// because most of them are rare and have large futures.
+    /// A step that waits, such as an image pull, is interrupted when the pod must stop or the agent shuts down. The steps are
+    /// boxed, because most of them are rare and have large futures.
     async fn sync_pod(&mut self) -> Result<NextSync, Finished> {
         let DesiredPod { pod, presence, kill_request } = self.desired.borrow_and_update().clone();
         if !images(&self.last_seen_pod).eq(images(&pod)) {
@@ -220,8 +220,7 @@ impl Worker {
                 changed = self.desired.changed() => {
                     changed.map_err(|_| Finished)?;
                     let desired = self.desired.borrow_and_update();
-                    let must_terminate = (desired.kill_request.is_some() || model::has_ended(&desired.pod)) && self.tracked.termination.is_none();
-                    if desired.presence == Presence::Gone || must_terminate || is_relevant_change(&self.last_seen_pod, &desired.pod) {
+                    if must_sync(&desired, &self.last_seen_pod, &self.tracked) {
                         return Ok(());
                     }
                     // The older copy of the pod need not stay in memory.
@@ -258,6 +257,13 @@ fn readiness_gate_statuses(pod: &Pod) -> Vec<Option<&str>> {
         statuses.push(condition.map(|condition| condition.status.as_str()));
     }
     statuses
+}
+
+/// Whether a change of the desired pod needs a call of `sync_pod`.
+fn must_sync(desired: &DesiredPod, last_seen_pod: &Pod, tracked: &TrackedPod) -> bool {
+    let must_stop = desired.kill_request.is_some() || model::has_ended(&desired.pod);
+    let must_begin_termination = must_stop && tracked.termination.is_none();
+    desired.presence == Presence::Gone || must_begin_termination || is_relevant_change(last_seen_pod, &desired.pod)
 }
 
 /// Whether the worker must react to a change of the pod. Most changes are only the status that the agent itself has written.

@@ -32,13 +32,14 @@ pub struct StatusUpdate {
 impl StatusUpdate {
     /// Whether it says no more than that the containers have yet to start.
     fn is_preliminary(&self) -> bool {
-        let is_waiting = |status: &PodStatus| {
-            let mut containers = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
-            status.phase.as_deref() == Some("Pending")
-                && containers.all(|container| container.state.as_ref().is_some_and(|state| state.waiting.is_some()))
-        };
-        self.deletion == Deletion::NotYet && self.status.as_deref().is_none_or(is_waiting)
+        self.deletion == Deletion::NotYet && self.status.as_deref().is_none_or(are_all_containers_waiting)
     }
+}
+
+fn are_all_containers_waiting(status: &PodStatus) -> bool {
+    let mut containers = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
+    status.phase.as_deref() == Some("Pending")
+        && containers.all(|container| container.state.as_ref().is_some_and(|state| state.waiting.is_some()))
 }
 
 /// Whether a deleted pod can be removed from the API: nothing of it may be left on the node.
@@ -220,12 +221,11 @@ fn status_patch(api: &PodStatus, ours: &PodStatus) -> Option<Value> {
             _ => {}
         }
     }
-    let conditions =
-        |status: &Map<String, Value>| status.get("conditions").and_then(Value::as_array).cloned().unwrap_or_default();
-    let known = conditions(&api);
-    let current = conditions(&ours);
-    let has = |conditions: &[Value], kind: &str| conditions.iter().any(|condition| condition["type"] == kind);
-    let over = [RESIZE_PENDING, RESIZE_IN_PROGRESS].into_iter().filter(|kind| has(&known, kind) && !has(&current, kind));
+    let known = conditions_of(&api);
+    let current = conditions_of(&ours);
+    let over = [RESIZE_PENDING, RESIZE_IN_PROGRESS]
+        .into_iter()
+        .filter(|kind| has_condition(&known, kind) && !has_condition(&current, kind));
     let changed: Vec<Value> = current
         .iter()
         .filter(|condition| !known.contains(condition))
@@ -236,6 +236,14 @@ fn status_patch(api: &PodStatus, ours: &PodStatus) -> Option<Value> {
         patch.insert("conditions".to_owned(), Value::Array(changed));
     }
     (!patch.is_empty()).then(|| json!({ "status": patch }))
+}
+
+fn has_condition(conditions: &[Value], kind: &str) -> bool {
+    conditions.iter().any(|condition| condition["type"] == kind)
+}
+
+fn conditions_of(status: &Map<String, Value>) -> Vec<Value> {
+    status.get("conditions").and_then(Value::as_array).cloned().unwrap_or_default()
 }
 
 /// Whether the API would store both values alike. It adds some empty objects, such as `lastState`, and drops empty lists.
@@ -267,11 +275,14 @@ fn with_cleared(mut condition: Value, known: &[Value]) -> Value {
 
 /// Addresses merge by `ip`, so the patch must delete the old ones explicitly.
 fn replace_addresses(before: Option<&Value>, after: &Value) -> Value {
-    let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
-    let after = list(after);
-    let gone = before.map(list).unwrap_or_default().into_iter().filter(|old| !after.contains(old));
+    let after = array_items(after);
+    let gone = before.map(array_items).unwrap_or_default().into_iter().filter(|old| !after.contains(old));
     let deletions: Vec<Value> = gone.map(|old| json!({ "$patch": "delete", "ip": old["ip"] })).collect();
     Value::Array(after.iter().cloned().chain(deletions).collect())
+}
+
+fn array_items(value: &Value) -> Vec<Value> {
+    value.as_array().cloned().unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -174,16 +174,17 @@ fn check_usage(subject: &str, cgroup: &Path, limit_bytes: Option<i64>) -> Result
 
 /// The message of an event about a resize.
 fn describe(stage: &str, pod: &Pod, error: Option<&str>) -> String {
-    let list = |containers: &[Container]| -> Value {
-        containers.iter().map(|container| json!({ "name": container.name, "resources": container.resources })).collect()
-    };
     let spec = model::spec(pod);
-    let mut summary = json!({ "containers": list(&spec.containers), "generation": pod.metadata.generation });
+    let mut summary = json!({ "containers": resources_of(&spec.containers), "generation": pod.metadata.generation });
     if let Some(init) = &spec.init_containers {
-        summary["initContainers"] = list(init);
+        summary["initContainers"] = resources_of(init);
     }
     if let Some(error) = error {
         summary["error"] = json!(error);
     }
     format!("Pod resize {stage}: {summary}")
+}
+
+fn resources_of(containers: &[Container]) -> Value {
+    containers.iter().map(|container| json!({ "name": container.name, "resources": container.resources })).collect()
 }

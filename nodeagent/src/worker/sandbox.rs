@@ -74,7 +74,8 @@ impl Worker {
         }
     }
 
-    /// Allocates the devices of plug-ins and prepares the ResourceClaims. Returns whether that succeeded; if not, an event says why.
+    /// Allocates the devices of plug-ins and prepares the ResourceClaims. Returns whether that succeeded; if not, an event says
+    /// why.
     async fn prepare_devices(&self, pod: &Arc<Pod>) -> bool {
         let warn = |reason, text| self.agent.recorder.pod(pod, EventKind::Warning, reason, text);
         let prepared = match &self.agent.drivers {

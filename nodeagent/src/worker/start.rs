@@ -66,8 +66,8 @@ impl Worker {
         let starting =
             self.try_start(pod, observed, declared, &sandbox.id, StartAttempt { number: attempt, exited_at }, &mut tracked);
         let result = starting.instrument(tracing::debug_span!("start", container = name, attempt)).await;
-        // Kubernetes' kubelet mounts the volumes before it creates the sandbox, while this agent mounts them afterwards. To keep the
-        // metric comparable, a wait for volumes does not count as the first attempt to start a container in a new sandbox.
+        // Kubernetes' kubelet mounts the volumes before it creates the sandbox, while this agent mounts them afterwards. To keep
+        // the metric comparable, a wait for volumes does not count as the first attempt to start a container in a new sandbox.
         let waits_for_volumes = matches!(result, Err(StartError::VolumesNotReady));
         let is_first = !waits_for_volumes && std::mem::take(&mut self.is_sandbox_new);
         let progress = match result {

@@ -15,7 +15,7 @@ use super::hooks::Hooks;
 use crate::{
     context::AgentContext,
     pod::{
-        model::{Role, all_containers},
+        model::{DeclaredContainer, Role, all_containers},
         observed::ObservedPod,
     },
     probe::handler::ProbeTarget,
@@ -60,20 +60,11 @@ pub async fn stop_all(agent: &AgentContext, pod: &Pod, observed: &ObservedPod, g
     let address = observed.sandboxes.first().and_then(|sandbox| sandbox.addresses.first().copied());
     let address = address.unwrap_or(agent.config.node_ip).to_string();
     let stopper = &Stopper { agent, pod, address: &address, attempts };
-    let position = |container: &ContainerStatus| all_declared.iter().position(|declared| declared.name() == container.name);
-    // The spec has the sidecars in the order of their start, and the regular containers after them.
-    let waits_for = |own: &ContainerStatus, other: &ContainerStatus| match (position(own), position(other)) {
-        (Some(own), Some(other)) => {
-            all_declared[own].role == Role::Sidecar
-                && other > own
-                && matches!(all_declared[other].role, Role::Sidecar | Role::Regular)
-        }
-        _ => false,
-    };
+
     let running: Vec<_> = observed.running().map(|container| (container, CancellationToken::new())).collect();
     let mut stops = Vec::new();
     for (container, stopped) in &running {
-        let earlier = running.iter().filter(|(other, _)| waits_for(container, other));
+        let earlier = running.iter().filter(|(other, _)| waits_for(&all_declared, container, other));
         let earlier_stopped = join_all(earlier.map(|(_, stopped)| stopped.cancelled()));
         stops.push(async move {
             log_failure(container, stopper.stop_after(&container.name, &container.id, grace, None, earlier_stopped).await);
@@ -81,6 +72,23 @@ pub async fn stop_all(agent: &AgentContext, pod: &Pod, observed: &ObservedPod, g
         });
     }
     join_all(stops).await;
+}
+
+/// Whether `own` is a sidecar that may only be stopped after `other`. The spec has the sidecars in the order of their start, and
+/// the regular containers after them.
+fn waits_for(all_declared: &[DeclaredContainer<'_>], own: &ContainerStatus, other: &ContainerStatus) -> bool {
+    match (position_in_spec(all_declared, own), position_in_spec(all_declared, other)) {
+        (Some(own), Some(other)) => {
+            all_declared[own].role == Role::Sidecar
+                && other > own
+                && matches!(all_declared[other].role, Role::Sidecar | Role::Regular)
+        }
+        _ => false,
+    }
+}
+
+fn position_in_spec(all_declared: &[DeclaredContainer<'_>], container: &ContainerStatus) -> Option<usize> {
+    all_declared.iter().position(|declared| declared.name() == container.name)
 }
 
 impl Stopper<'_> {

@@ -56,7 +56,8 @@ impl Worker {
                 }
             };
             if has_shorter_grace {
-                (grace, started) = (self.desired.borrow().grace_period(), Instant::now());
+                grace = self.desired.borrow().grace_period();
+                started = Instant::now();
                 continue;
             }
             let Some(observed) = self.observe_or_pause(pod).await? else { continue };

@@ -114,7 +114,8 @@ async fn a_container_is_resized_sees_its_limits_and_gets_its_stop_signal() {
     let mut config = NodeAgentConfig::new("n1", "192.0.2.1".parse().unwrap());
     config.data_dir = Some(fixture.dir.path().join("agent"));
     config.capacity = Some(Capacity { cpu_millis: 1000, memory_bytes: 1 << 30, ephemeral_storage_bytes: 1 << 30 });
-    (config.system_reserved, config.eviction_hard) = ("memory=256Mi".parse().unwrap(), "".parse().unwrap());
+    config.system_reserved = "memory=256Mi".parse().unwrap();
+    config.eviction_hard = "".parse().unwrap();
     let runtime = Arc::new(fixture.open_with_image().await);
     let agent = tokio::spawn(trireme_nodeagent::run(api.client(), config, runtime, Arc::new(SystemClock), shutdown.clone()));
     api.until_at(POD, "running", |pod| pod["status"]["phase"] == "Running").await;

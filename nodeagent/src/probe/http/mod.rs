@@ -30,11 +30,11 @@ const MAX_REQUESTS: usize = 10;
 #[error("Get {}: {cause}", go_text::quote(.url))]
 pub struct HttpError {
     url: String,
-    pub cause: Cause,
+    pub cause: HttpCause,
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum Cause {
+pub enum HttpCause {
     #[error("http: server gave HTTP response to HTTPS client")]
     NotTls,
     #[error("context deadline exceeded (Client.Timeout exceeded while awaiting headers)")]
@@ -64,7 +64,7 @@ pub enum Cause {
 }
 
 impl HttpError {
-    pub fn new(request: &Request, cause: Cause) -> Self {
+    pub fn new(request: &Request, cause: HttpCause) -> Self {
         Self { url: request.url(), cause }
     }
 }
@@ -80,16 +80,16 @@ pub async fn get(first: &Request) -> Result<Response, HttpError> {
         let response = send(&request).await.map_err(|cause| HttpError::new(&request, cause))?;
         sent += 1;
         let Some(location) = response.redirect_location() else { return Ok(response) };
-        let redirected = request.redirected(location).map_err(|cause| HttpError::new(&request, Cause::Request(cause)))?;
+        let redirected = request.redirected(location).map_err(|cause| HttpError::new(&request, HttpCause::Request(cause)))?;
         let Some(next) = redirected else { return Ok(response) };
         if sent == MAX_REQUESTS {
-            return Err(HttpError { url: location.to_owned(), cause: Cause::TooManyRedirects });
+            return Err(HttpError { url: location.to_owned(), cause: HttpCause::TooManyRedirects });
         }
         request = next;
     }
 }
 
-async fn send(request: &Request) -> Result<Response, Cause> {
+async fn send(request: &Request) -> Result<Response, HttpCause> {
     let head = request.head()?;
     let stream = tcp::connect(&request.host, request.port).await?;
     match request.scheme {
@@ -103,22 +103,22 @@ async fn send(request: &Request) -> Result<Response, Cause> {
     }
 }
 
-async fn exchange(mut stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, head: &str) -> Result<Response, Cause> {
-    stream.write_all(head.as_bytes()).await.map_err(Cause::Write)?;
-    stream.flush().await.map_err(Cause::Write)?;
+async fn exchange(mut stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, head: &str) -> Result<Response, HttpCause> {
+    stream.write_all(head.as_bytes()).await.map_err(HttpCause::Write)?;
+    stream.flush().await.map_err(HttpCause::Write)?;
     Ok(Response::read(Box::new(stream)).await?)
 }
 
-fn tls_failure(error: io::Error) -> Cause {
+fn tls_failure(error: io::Error) -> HttpCause {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
-        Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => Cause::NotTls,
+        Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => HttpCause::NotTls,
         Some(
             refusal @ (rustls::Error::PeerIncompatible(_)
             | rustls::Error::AlertReceived(
                 AlertDescription::HandshakeFailure | AlertDescription::InsufficientSecurity | AlertDescription::ProtocolVersion,
             )),
-        ) => Cause::IncompatibleTls(Box::new(refusal.clone())),
-        Some(other) => Cause::Tls(Box::new(other.clone())),
-        None => Cause::Handshake(error),
+        ) => HttpCause::IncompatibleTls(Box::new(refusal.clone())),
+        Some(other) => HttpCause::Tls(Box::new(other.clone())),
+        None => HttpCause::Handshake(error),
     }
 }

@@ -83,13 +83,9 @@ impl Response {
             let first_line: String = String::from_utf8_lossy(head).lines().take(1).flat_map(str::chars).take(100).collect();
             return Err(InvalidHead::Malformed { first_line });
         };
-        let header = |name: &str| {
-            let found = parsed.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name));
-            found.map(|header| String::from_utf8_lossy(header.value).trim().to_owned())
-        };
         self.status = status;
-        self.location = header("Location");
-        self.framing = match (header("Transfer-Encoding"), header("Content-Length")) {
+        self.location = header_value(&parsed, "Location");
+        self.framing = match (header_value(&parsed, "Transfer-Encoding"), header_value(&parsed, "Content-Length")) {
             _ if matches!(status, ..200 | 204 | 304) => Framing::Length(0),
             (Some(coding), _) if coding.eq_ignore_ascii_case("chunked") => Framing::Chunked,
             (Some(coding), _) => return Err(InvalidHead::TransferEncoding { coding }),
@@ -146,6 +142,11 @@ impl Response {
             self.stream.read_exact(&mut line_end).await?;
         }
     }
+}
+
+fn header_value(parsed: &httparse::Response<'_, '_>, name: &str) -> Option<String> {
+    let found = parsed.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name));
+    found.map(|header| String::from_utf8_lossy(header.value).trim().to_owned())
 }
 
 /// Reads up to the empty line after the headers. Stops after a first line that is not HTTP, as its server may wait for more

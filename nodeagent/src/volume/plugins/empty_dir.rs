@@ -8,7 +8,7 @@ use crate::{
     pod::model::{all_containers, spec, to_units},
     volume::{
         ownership::Access,
-        plugin::{Source, VolumeContext, VolumePlugin},
+        plugin::{VolumeContext, VolumePlugin, VolumeSource},
         record::{Location, Medium, VolumeRecord},
         tmpfs,
     },
@@ -23,13 +23,13 @@ impl VolumePlugin for EmptyDir {
         "empty-dir"
     }
 
-    fn locate(&self, context: &VolumeContext<'_>, source: Source<'_>) -> Option<Location> {
+    fn locate(&self, context: &VolumeContext<'_>, source: VolumeSource<'_>) -> Option<Location> {
         let is_on_disk = source.volume.empty_dir.as_ref()?.medium.as_deref().is_none_or(str::is_empty);
         let medium = if is_on_disk { Medium::Disk } else { Medium::Memory };
         Some(Location { path: context.directory(self.name(), source), read_only: false, medium: Some(medium) })
     }
 
-    fn set_up(&self, context: &VolumeContext<'_>, source: Source<'_>, record: &VolumeRecord) -> io::Result<()> {
+    fn set_up(&self, context: &VolumeContext<'_>, source: VolumeSource<'_>, record: &VolumeRecord) -> io::Result<()> {
         let wanted = source.volume.empty_dir.as_ref().ok_or(io::ErrorKind::InvalidInput)?;
         let path = &record.location.path;
         let storage = storage(wanted.medium.as_deref().unwrap_or_default(), context.downward.pod).map_err(io::Error::other)?;

@@ -12,14 +12,14 @@ use crate::{
     drivers::dir,
     log::dirs::LogDirs,
     volume::{
-        plugin::{Source, VolumeContext, VolumePlugin},
+        plugin::{VolumeContext, VolumePlugin, VolumeSource},
         record::{Location, VolumeRecord},
     },
 };
 
 pub struct HostPath;
 
-fn host_path(source: Source<'_>) -> Option<&HostPathVolumeSource> {
+fn host_path(source: VolumeSource<'_>) -> Option<&HostPathVolumeSource> {
     source.persistent().map_or(&source.volume.host_path, |spec| &spec.host_path).as_ref()
 }
 
@@ -28,7 +28,7 @@ impl VolumePlugin for HostPath {
         "host-path"
     }
 
-    fn locate(&self, context: &VolumeContext<'_>, source: Source<'_>) -> Option<Location> {
+    fn locate(&self, context: &VolumeContext<'_>, source: VolumeSource<'_>) -> Option<Location> {
         let path = Path::new(&host_path(source)?.path);
         let path = match source.claim {
             Some(_) => path.to_owned(),
@@ -37,7 +37,7 @@ impl VolumePlugin for HostPath {
         Some(Location { path, read_only: source.is_read_only_claim(), medium: None })
     }
 
-    fn set_up(&self, context: &VolumeContext<'_>, source: Source<'_>, record: &VolumeRecord) -> io::Result<()> {
+    fn set_up(&self, context: &VolumeContext<'_>, source: VolumeSource<'_>, record: &VolumeRecord) -> io::Result<()> {
         if source.claim.is_some_and(|claim| claim.is_raw_block() || claim.spec.mount_options.iter().flatten().next().is_some()) {
             return Err(io::Error::other("hostPath volumes support neither mount options nor volumeMode Block"));
         }

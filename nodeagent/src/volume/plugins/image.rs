@@ -5,7 +5,7 @@ use std::{fs, io, path::Path};
 use trireme_containers::mounts::is_mount_point;
 
 use crate::volume::{
-    plugin::{Source, VolumeContext, VolumePlugin},
+    plugin::{VolumeContext, VolumePlugin, VolumeSource},
     record::{Location, VolumeRecord},
     volume_directory,
 };
@@ -22,12 +22,12 @@ impl VolumePlugin for ImageVolume {
         "image"
     }
 
-    fn locate(&self, context: &VolumeContext<'_>, source: Source<'_>) -> Option<Location> {
+    fn locate(&self, context: &VolumeContext<'_>, source: VolumeSource<'_>) -> Option<Location> {
         source.volume.image.as_ref()?;
         Some(Location { path: context.directory(self.name(), source), read_only: true, medium: None })
     }
 
-    fn set_up(&self, context: &VolumeContext<'_>, _: Source<'_>, record: &VolumeRecord) -> io::Result<()> {
+    fn set_up(&self, context: &VolumeContext<'_>, _: VolumeSource<'_>, record: &VolumeRecord) -> io::Result<()> {
         let target = &record.location.path;
         fs::create_dir_all(target)?;
         if !context.is_real() || is_mount_point(target)? {

@@ -17,7 +17,7 @@ use crate::{
         disk,
         mount::{self, MountOptions},
         mount_point, names_in,
-        plugin::{Source, VolumeContext, VolumePlugin, is_read_only_claim},
+        plugin::{VolumeContext, VolumePlugin, VolumeSource, is_read_only_claim},
         plugin_directory, pods_directory, provisioner,
         record::{ClaimedVolume, Location, Medium, VolumeRecord},
         size_limit::VolumeFile,
@@ -37,13 +37,13 @@ impl VolumePlugin for Local {
         NAME
     }
 
-    fn locate(&self, context: &VolumeContext<'_>, source: Source<'_>) -> Option<Location> {
+    fn locate(&self, context: &VolumeContext<'_>, source: VolumeSource<'_>) -> Option<Location> {
         source.persistent()?.local.as_ref()?;
         let read_only = source.is_read_only_claim() || options(context, source.claim?).flags.contains(MsFlags::MS_RDONLY);
         Some(Location { path: context.directory(NAME, source), read_only, medium: Some(Medium::Persistent) })
     }
 
-    fn set_up(&self, context: &VolumeContext<'_>, source: Source<'_>, record: &VolumeRecord) -> io::Result<()> {
+    fn set_up(&self, context: &VolumeContext<'_>, source: VolumeSource<'_>, record: &VolumeRecord) -> io::Result<()> {
         let claim = source.claim.ok_or(io::ErrorKind::InvalidInput)?;
         let local = claim.spec.local.as_ref().ok_or(io::ErrorKind::InvalidInput)?;
         let Location { path: target, read_only, .. } = &record.location;

@@ -8,7 +8,7 @@ use crate::volume::{
     atomic, nested,
     ownership::Access,
     payload,
-    plugin::{Source, VolumeContext, VolumePlugin},
+    plugin::{VolumeContext, VolumePlugin, VolumeSource},
     record::{Location, Medium, PROJECTED, VolumeRecord},
     tmpfs,
 };
@@ -20,7 +20,7 @@ impl VolumePlugin for Projected {
         PROJECTED
     }
 
-    fn locate(&self, context: &VolumeContext<'_>, source: Source<'_>) -> Option<Location> {
+    fn locate(&self, context: &VolumeContext<'_>, source: VolumeSource<'_>) -> Option<Location> {
         // Secrets and tokens must never be written to a disk.
         let (kind, medium) = match source.volume {
             Volume { config_map: Some(_), .. } => ("configmap", Medium::Disk),
@@ -33,7 +33,7 @@ impl VolumePlugin for Projected {
         Some(Location { path: context.directory(kind, source), read_only: true, medium: Some(medium) })
     }
 
-    fn set_up(&self, context: &VolumeContext<'_>, source: Source<'_>, record: &VolumeRecord) -> io::Result<()> {
+    fn set_up(&self, context: &VolumeContext<'_>, source: VolumeSource<'_>, record: &VolumeRecord) -> io::Result<()> {
         let Location { path, medium, .. } = &record.location;
         let files = payload::volume_files(source.volume, context.downward, context.referenced);
         let mut files = files.ok_or(io::ErrorKind::InvalidInput)?.map_err(io::Error::other)?;

@@ -7,7 +7,7 @@ use crate::{
     volume::{
         VOLUME_DEVICES,
         device_map::DeviceMap,
-        plugin::{Source, VolumeContext, VolumePlugin},
+        plugin::{VolumeContext, VolumePlugin, VolumeSource},
         record::{Location, VolumeRecord},
     },
 };
@@ -19,12 +19,12 @@ impl VolumePlugin for RawBlock {
         "raw-block"
     }
 
-    fn locate(&self, _: &VolumeContext<'_>, source: Source<'_>) -> Option<Location> {
+    fn locate(&self, _: &VolumeContext<'_>, source: VolumeSource<'_>) -> Option<Location> {
         let local = source.claim.filter(|claim| claim.is_raw_block())?.spec.local.as_ref()?;
         Some(Location { path: Path::new("/").join(&local.path), read_only: source.is_read_only_claim(), medium: None })
     }
 
-    fn set_up(&self, context: &VolumeContext<'_>, _: Source<'_>, record: &VolumeRecord) -> io::Result<()> {
+    fn set_up(&self, context: &VolumeContext<'_>, _: VolumeSource<'_>, record: &VolumeRecord) -> io::Result<()> {
         let path = &record.location.path;
         if !context.is_real() {
             return Ok(());

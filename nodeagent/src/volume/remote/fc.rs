@@ -101,14 +101,17 @@ fn disks(sysfs: &Path, source: &FCVolumeSource) -> Vec<String> {
         if source.target_wwns.iter().flatten().any(is_port) {
             disks.extend(scsi::disks_of_target(&target.join("device"), source.lun));
         }
-        let is_named = |disk: &String| {
-            let name = wwid(&attribute(&sysfs.join("block").join(disk).join("device/wwid")));
-            source.wwids.iter().flatten().any(|wanted| wanted.eq_ignore_ascii_case(&name))
-        };
-        disks.extend(scsi::disks_of_target(&target.join("device"), None).into_iter().filter(is_named));
+        disks.extend(
+            scsi::disks_of_target(&target.join("device"), None).into_iter().filter(|disk| has_wanted_wwid(sysfs, source, disk)),
+        );
     }
     disks.sort();
     disks
+}
+
+fn has_wanted_wwid(sysfs: &Path, source: &FCVolumeSource, disk: &str) -> bool {
+    let name = wwid(&attribute(&sysfs.join("block").join(disk).join("device/wwid")));
+    source.wwids.iter().flatten().any(|wanted| wanted.eq_ignore_ascii_case(&name))
 }
 
 /// The kernel's name of a disk as udev writes it: the type of the name is a digit (SPC-4, "Device Identification VPD page").

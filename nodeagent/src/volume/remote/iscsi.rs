@@ -241,14 +241,15 @@ fn with_port(portal: &str) -> String {
 /// The directories of the sessions with a target at these portals.
 fn sessions(sysfs: &Path, iqn: &str, portals: &[SocketAddr]) -> Vec<PathBuf> {
     let all = sysfs.join("class/iscsi_session");
-    let is_at_portal = |session: &&String| {
-        let connection = sysfs.join(format!("class/iscsi_connection/connection{}:0", session.trim_start_matches("session")));
-        let [address, port] = ["persistent_address", "persistent_port"].map(|name| attribute(&connection.join(name)));
-        portals.iter().any(|portal| address.parse() == Ok(portal.ip()) && port.parse() == Ok(portal.port()))
-    };
     let names = names_in(&all).unwrap_or_default();
-    let dirs = names.iter().filter(is_at_portal).map(|session| all.join(session));
+    let dirs = names.iter().filter(|session| is_at_portal(sysfs, session, portals)).map(|session| all.join(session));
     dirs.filter(|session| attribute(&session.join("targetname")) == iqn).collect()
+}
+
+fn is_at_portal(sysfs: &Path, session: &str, portals: &[SocketAddr]) -> bool {
+    let connection = sysfs.join(format!("class/iscsi_connection/connection{}:0", session.trim_start_matches("session")));
+    let [address, port] = ["persistent_address", "persistent_port"].map(|name| attribute(&connection.join(name)));
+    portals.iter().any(|portal| address.parse() == Ok(portal.ip()) && port.parse() == Ok(portal.port()))
 }
 
 fn disks(sysfs: &Path, iqn: &str, portals: &[SocketAddr], lun: Option<i32>) -> Vec<String> {
@@ -270,8 +271,12 @@ fn serves_other_volume(sysfs: &Path, own: &Path, iqn: &str, portal: SocketAddr) 
         devices.extend(scsi::multipath_device(sysfs, std::slice::from_ref(&disk)));
         devices.push(disk);
     }
-    let is_of_target = |name: &String| !name.starts_with(INTERFACE_DIR_PREFIX) && name != VOLUME_DEVICES;
-    for dir in names_in(all)?.into_iter().filter(is_of_target).map(|name| all.join(name)).filter(|dir| dir.as_path() != own) {
+    for dir in names_in(all)?
+        .into_iter()
+        .filter(|name| is_target_dir(name))
+        .map(|name| all.join(name))
+        .filter(|dir| dir.as_path() != own)
+    {
         for unit in names_in(&dir)? {
             let Ok(used) = fs::read_link(dir.join(unit).join("device")) else { continue };
             if devices.iter().any(|device| used.ends_with(device)) {
@@ -280,6 +285,10 @@ fn serves_other_volume(sysfs: &Path, own: &Path, iqn: &str, portal: SocketAddr) 
         }
     }
     Ok(false)
+}
+
+fn is_target_dir(name: &str) -> bool {
+    !name.starts_with(INTERFACE_DIR_PREFIX) && name != VOLUME_DEVICES
 }
 
 #[cfg(test)]

@@ -17,13 +17,13 @@ use crate::{
 };
 
 #[derive(Clone)]
-pub struct Located {
+pub struct LocatedVolume {
     pub plugin: Arc<dyn RemotePlugin>,
     pub volume: PodVolume,
     pub location: VolumeLocation,
 }
 
-impl Located {
+impl LocatedVolume {
     pub fn key(&self) -> UserKey {
         (self.volume.uid.clone(), self.volume.name.clone())
     }

@@ -21,7 +21,7 @@ use super::{
     fc::FibreChannel,
     flex::Flex,
     iscsi::Iscsi,
-    located::Located,
+    located::LocatedVolume,
     nfs::Nfs,
     plugin::{Ownership, PodVolume, RemotePlugin},
     source,
@@ -118,7 +118,7 @@ impl RemoteVolumes {
         claims: &BTreeMap<String, Result<ClaimedVolume, ClaimError>>,
     ) -> BTreeMap<String, Result<VolumeRecord, DriverError>> {
         let mut results = BTreeMap::new();
-        let mut mounts: BTreeMap<PathBuf, Vec<Located>> = BTreeMap::new();
+        let mut mounts: BTreeMap<PathBuf, Vec<LocatedVolume>> = BTreeMap::new();
         let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
         let remote: Vec<_> =
             volumes.filter_map(|volume| Some((volume, self.locate_source(pod, volume, claims.get(&volume.name))?))).collect();
@@ -146,7 +146,7 @@ impl RemoteVolumes {
     async fn set_up_once(
         self: &Arc<Self>,
         pod: &Arc<Pod>,
-        names: Vec<Located>,
+        names: Vec<LocatedVolume>,
     ) -> Vec<(String, Result<VolumeRecord, DriverError>)> {
         let Some(mounted) = names.iter().min_by_key(|located| located.volume.read_only).cloned() else { return Vec::new() };
         let result = if names.iter().all(|located| located.location == mounted.location) {
@@ -160,7 +160,7 @@ impl RemoteVolumes {
         names.iter().map(|located| (located.volume.name.clone(), result.clone().map(|()| located.record(true)))).collect()
     }
 
-    async fn set_up(self: &Arc<Self>, pod: &Arc<Pod>, mut located: Located) -> Result<(), DriverError> {
+    async fn set_up(self: &Arc<Self>, pod: &Arc<Pod>, mut located: LocatedVolume) -> Result<(), DriverError> {
         let key = located.key();
         let known = self.users.lock().add(&key, &located.location.unique_name).clone();
         if known.is_ready {
@@ -187,7 +187,7 @@ impl RemoteVolumes {
 
     /// The controller takes a volume off the Node's attached ones only while it is not in use. So a Node that has it in both
     /// lists may stage it.
-    async fn until_attached(&self, located: &Located) {
+    async fn until_attached(&self, located: &LocatedVolume) {
         let version = self.users.lock().mark_in_use(&located.key());
         self.host.status_changed.notify_one();
         drop(self.reported.subscribe().wait_for(|reported| *reported >= version).await);
@@ -197,10 +197,10 @@ impl RemoteVolumes {
     }
 
     /// The caller holds the volume's lock.
-    async fn mount(&self, pod: &Pod, mut located: Located) -> Result<(), DriverError> {
+    async fn mount(&self, pod: &Pod, mut located: LocatedVolume) -> Result<(), DriverError> {
         let key = located.key();
         let before = self.change_user(&key, |user| user.progress).unwrap_or(Progress::None);
-        let Located { plugin, volume, location } = located.clone();
+        let LocatedVolume { plugin, volume, location } = located.clone();
         let is_real = self.host.runtime_kind == RuntimeKind::Real;
         if !is_real && volume.spec().csi.is_none() {
             return Ok(std::fs::create_dir_all(&location.path)?);
@@ -224,7 +224,7 @@ impl RemoteVolumes {
         self.save(&mut located, Progress::Published, true).await
     }
 
-    async fn stage_once(&self, pod: &Pod, located: &Located) -> Result<(), DriverError> {
+    async fn stage_once(&self, pod: &Pod, located: &LocatedVolume) -> Result<(), DriverError> {
         let key = located.key();
         let is_staged = self.change_user(&key, |user| user.is_staged) == Some(true)
             || self.users.lock().any_other(&key, |other| other.is_staged);
@@ -236,14 +236,14 @@ impl RemoteVolumes {
     }
 
     /// A step that has certainly had no effect need not be undone.
-    async fn fail(&self, located: &mut Located, before: Progress, error: DriverError) -> Result<(), DriverError> {
+    async fn fail(&self, located: &mut LocatedVolume, before: Progress, error: DriverError) -> Result<(), DriverError> {
         if error.is_final() {
             self.save(located, before, false).await?;
         }
         Err(error)
     }
 
-    async fn save(&self, located: &mut Located, progress: Progress, is_ready: bool) -> Result<(), DriverError> {
+    async fn save(&self, located: &mut LocatedVolume, progress: Progress, is_ready: bool) -> Result<(), DriverError> {
         located.volume.remote.progress = progress;
         let record = located.record(is_ready);
         let data_dir = self.host.data_dir.clone();
@@ -282,7 +282,7 @@ impl RemoteVolumes {
         }
         let _lock = self.locks.lock(&user.unique_name).await;
         let Some(located) = self.ready_volume(key) else { return Ok(()) };
-        let Located { plugin, volume, location } = &located;
+        let LocatedVolume { plugin, volume, location } = &located;
         let republished = if user.is_inherited {
             self.repeat_steps(pod, &located).await
         } else {
@@ -293,7 +293,7 @@ impl RemoteVolumes {
 
     /// A restarted kubelet does this too, which lets a driver replace a mount whose FUSE server has died. The pod's containers do
     /// not wait for it.
-    async fn repeat_steps(&self, pod: &Pod, located: &Located) -> Result<(), DriverError> {
+    async fn repeat_steps(&self, pod: &Pod, located: &LocatedVolume) -> Result<(), DriverError> {
         self.stage_once(pod, located).await?;
         located.plugin.publish(&located.volume, &located.location.path, pod).await?;
         located.map_device().await?;
@@ -305,7 +305,7 @@ impl RemoteVolumes {
     pub async fn measure(self: &Arc<Self>, uid: &str) -> Vec<VolumeUsage> {
         let keys = self.users.lock().of_pod(uid);
         let start = |key: UserKey| {
-            let Located { plugin, volume, location } = self.ready_volume(&key)?;
+            let LocatedVolume { plugin, volume, location } = self.ready_volume(&key)?;
             self.change_user(&key, |user| std::mem::replace(&mut user.is_measuring, true)).filter(|was| !was)?;
             let volumes = Arc::clone(self);
             let measuring = self.host.run_to_the_end(async move {
@@ -368,7 +368,7 @@ impl RemoteVolumes {
         self.users.lock().get(key).map(change)
     }
 
-    fn ready_volume(&self, key: &UserKey) -> Option<Located> {
+    fn ready_volume(&self, key: &UserKey) -> Option<LocatedVolume> {
         self.change_user(key, |user| user.is_ready).filter(|is_ready| *is_ready)?;
         self.locate_record(&key.0, &VolumeRecord::load(&self.host.data_dir, &key.0, &key.1).ok()??)
     }
@@ -378,7 +378,7 @@ impl RemoteVolumes {
         pod: &Pod,
         volume: &Volume,
         claim: Option<&Result<ClaimedVolume, ClaimError>>,
-    ) -> Option<Result<Located, DriverError>> {
+    ) -> Option<Result<LocatedVolume, DriverError>> {
         let uid = model::uid(pod);
         let claim = match claim {
             Some(Ok(claim)) => Some(claim.clone()),
@@ -399,7 +399,7 @@ impl RemoteVolumes {
         self.locate(PodVolume { host, uid: uid.to_owned(), name: volume.name.clone(), claim, remote, read_only, format }).map(Ok)
     }
 
-    fn locate_record(&self, uid: &str, record: &VolumeRecord) -> Option<Located> {
+    fn locate_record(&self, uid: &str, record: &VolumeRecord) -> Option<LocatedVolume> {
         self.locate(PodVolume {
             host: Arc::clone(&self.host),
             uid: uid.to_owned(),
@@ -411,8 +411,8 @@ impl RemoteVolumes {
         })
     }
 
-    fn locate(&self, volume: PodVolume) -> Option<Located> {
+    fn locate(&self, volume: PodVolume) -> Option<LocatedVolume> {
         let (plugin, location) = self.plugins.iter().find_map(|plugin| Some((Arc::clone(plugin), plugin.locate(&volume)?)))?;
-        Some(Located { plugin, volume, location })
+        Some(LocatedVolume { plugin, volume, location })
     }
 }

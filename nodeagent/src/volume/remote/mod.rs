@@ -1,5 +1,5 @@
-//! Volumes whose data are elsewhere: CSI, NFS, iSCSI, Fibre Channel and FlexVolume. A driver or a server may take minutes or never
-//! respond, so these plug-ins do not block, unlike those in `plugins/`. Start with `plugin.rs`, then read `manager.rs`.
+//! Volumes whose data are elsewhere: CSI, NFS, iSCSI, Fibre Channel and FlexVolume. A driver or a server may take minutes or
+//! never respond, so these plug-ins do not block, unlike those in `plugins/`. Start with `plugin.rs`, then read `manager.rs`.
 //!
 //! - **Invariant**: a volume is in the Node's `volumesInUse` before it is staged, and until it is unstaged.
 //! - **Invariant**: a record on disk announces each step before it starts, and goes only after the step is undone.

@@ -17,7 +17,7 @@ use crate::drivers::error::{DriverError, shortened};
 const TIMEOUT: Duration = Duration::from_secs(120);
 const MAX_OUTPUT_BYTES: u64 = 1 << 20;
 
-pub struct Finished {
+pub struct ProgramOutput {
     pub status: ExitStatus,
     pub output: String,
     pub problems: String,
@@ -31,7 +31,7 @@ pub struct Program<'a> {
 
 impl Program<'_> {
     /// The arguments may contain passwords, so no error has them.
-    pub async fn run<S: AsRef<OsStr>>(&self, arguments: &[S]) -> Result<Finished, DriverError> {
+    pub async fn run<S: AsRef<OsStr>>(&self, arguments: &[S]) -> Result<ProgramOutput, DriverError> {
         let name = self.path.display();
         let mut command = Command::new(self.path);
         command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
@@ -39,15 +39,17 @@ impl Program<'_> {
             command.spawn().map_err(|error| DriverError::Refused(format!("failed to run {name}: {error}; {}", self.remedy)))?;
         let finishing = async {
             let (output, problems) = tokio::join!(read(child.stdout.take()), read(child.stderr.take()));
-            Ok(Finished { status: child.wait().await?, output: output?, problems: problems? })
+            Ok(ProgramOutput { status: child.wait().await?, output: output?, problems: problems? })
         };
-        let too_late = |_| Err(DriverError::Uncertain(format!("{name} timed out after {} s", TIMEOUT.as_secs())));
-        tokio::time::timeout(TIMEOUT, finishing).await.unwrap_or_else(too_late)
+        match tokio::time::timeout(TIMEOUT, finishing).await {
+            Ok(finished) => finished,
+            Err(_) => Err(DriverError::Uncertain(format!("{name} timed out after {} s", TIMEOUT.as_secs()))),
+        }
     }
 
     /// Like [`Self::run`], and fails unless the exit code is zero or one of `harmless`.
     pub async fn succeed<S: AsRef<OsStr>>(&self, arguments: &[S], harmless: &[i32]) -> Result<(), DriverError> {
-        let Finished { status, problems, .. } = self.run(arguments).await?;
+        let ProgramOutput { status, problems, .. } = self.run(arguments).await?;
         if status.success() || status.code().is_some_and(|code| harmless.contains(&code)) {
             return Ok(());
         }

@@ -100,7 +100,8 @@ async fn nothing_is_deleted_through_the_mounts_of_an_agent_that_has_crashed() {
     assert_eq!((measured[0].claim.as_deref(), measured[0].used_bytes >> 20), (Some("data"), 1));
     // What housekeeping does, with a record and without.
     remove_tree(&data_dir.join("pods").join(&second).join("volume-records")).unwrap();
-    assert!(remove_tree(&data_dir.join("pods").join(&second)).is_err());
+    let refused = remove_tree(&data_dir.join("pods").join(&second)).unwrap_err();
+    assert_eq!(refused.kind(), std::io::ErrorKind::ResourceBusy);
     for uid in [first, second] {
         tear_down(&data_dir, &uid).unwrap();
     }

@@ -44,7 +44,8 @@ impl Node {
         api.add_when_created("nodes", json!({ "spec": { "podCIDRs": ["10.88.0.0/16"] } }));
         let config = NodeAgentConfig::new("n1", "192.0.2.1".parse().unwrap());
         let mut node = Self { api, config, runtime: Arc::new(fixture.open_with_image().await), agent: None, fixture };
-        (node.config.data_dir, node.config.pull_records) = (Some(node.path("agent")), Some(node.path("pulls")));
+        node.config.data_dir = Some(node.path("agent"));
+        node.config.pull_records = Some(node.path("pulls"));
         node.config.eviction_hard = "".parse().unwrap();
         node.start();
         node

@@ -91,8 +91,9 @@ impl CsiDrivers {
     }
 
     pub(super) fn get(&self, name: &str) -> Result<Arc<CsiDriver>, DriverError> {
-        let missing = || DriverError::Refused(format!("driver name {name} not found in the list of registered CSI drivers"));
-        self.table.get(name).ok_or_else(missing)
+        self.table
+            .get(name)
+            .ok_or_else(|| DriverError::Refused(format!("driver name {name} not found in the list of registered CSI drivers")))
     }
 
     /// The spec of the CSIDriver object. A driver need not have one.

@@ -1,5 +1,5 @@
-//! The kubelet's paths for a CSI volume, and its files `vol_data.json` (`pkg/volume/csi`). The agent never reads those files, but some
-//! drivers and monitoring programs do.
+//! The kubelet's paths for a CSI volume, and its files `vol_data.json` (`pkg/volume/csi`). The agent never reads those files, but
+//! some drivers and monitoring programs do.
 
 use std::{
     fs, io,

@@ -175,15 +175,18 @@ impl RemotePlugin for Csi {
         let usage = driver.call("NodeGetVolumeStats", driver.client().node_get_volume_stats(request)).await.ok()?.usage;
         let bytes = *usage.iter().find(|usage| usage.unit() == Unit::Bytes)?;
         let inodes = usage.iter().find(|usage| usage.unit() == Unit::Inodes).copied().unwrap_or_default();
-        let count = |number: i64| u64::try_from(number).unwrap_or(0);
         Some(FileSystem {
-            capacity_bytes: count(bytes.total),
-            available_bytes: count(bytes.available),
-            used_bytes: count(bytes.used),
-            inodes: count(inodes.total),
-            inodes_free: count(inodes.available),
+            capacity_bytes: non_negative(bytes.total),
+            available_bytes: non_negative(bytes.available),
+            used_bytes: non_negative(bytes.used),
+            inodes: non_negative(inodes.total),
+            inodes_free: non_negative(inodes.available),
         })
     }
+}
+
+fn non_negative(number: i64) -> u64 {
+    u64::try_from(number).unwrap_or(0)
 }
 
 impl Csi {
