@@ -76,8 +76,8 @@ async fn check_machine(plugin: &Plugin, offered: &BTreeSet<Operation>, name: &st
         }
         if can_list {
             wait_until("list-machines has the new machine", async || Ok(listed().await?.is_some())).await?;
-            let place = listed().await?.map(|machine| machine.zone).unwrap_or_default();
-            ensure!(place.is_empty() || place == zone, "the new machine is in {place}, not in {zone}");
+            let listed_zone = listed().await?.map(|machine| machine.zone).unwrap_or_default();
+            ensure!(listed_zone.is_empty() || listed_zone == zone, "the new machine is in {listed_zone}, not in {zone}");
         }
         say!("ok  add-machine, twice: {name}");
         if offered.contains(&Operation::PowerOff) {

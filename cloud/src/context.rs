@@ -32,7 +32,7 @@ use crate::{
 pub struct CloudConfig {
     /// Has the permissions of the loops' own account.
     pub client: Client,
-    /// Has those of `system:kube-controller-manager`. It reads Secrets and writes events.
+    /// Has the permissions of `system:kube-controller-manager`. It reads Secrets and writes events.
     pub shared_client: Client,
     pub informers: Informers,
     pub clock: Arc<dyn Clock>,

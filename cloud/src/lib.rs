@@ -9,7 +9,7 @@
 //! | `machine_groups` | adds machines for pending pods, and removes idle ones | the scheduler's `forecast` |
 //! | `load_balancers` | gives Services the load balancers of a provider | |
 //!
-//! - **Invariant**: a node gets the taint `out-of-service` only after its plug-in has answered that it is off, or its
+//! - **Invariant**: a node gets the taint `out-of-service` only after its plug-in has reported that it is off, or its
 //!   self-fencing lease has ended.
 //! - **Invariant**: each machine is written down before a plug-in is asked to create, destroy or power it off. A former leader
 //!   cannot write, and a new one repeats the call with the same name.
@@ -44,7 +44,7 @@ pub use self::{
     plugin::messages::Join,
 };
 
-/// The name in logs, events and `--disable`, and that of the service account.
+/// The name in logs, events and `--disable`, and the name of the service account.
 pub const NAME: &str = "cloud-providers";
 
 /// Runs the loops until `shutdown`.

@@ -1,5 +1,5 @@
-//! Gives Services the load balancers of a provider: those of the class `trireme.io/PROVIDER` and, in a cluster without a pool of
-//! addresses, those without a class. The events are those of Kubernetes' service controller.
+//! Gives Services the load balancers of a provider: Services of the class `trireme.io/PROVIDER` and, in a cluster without a pool
+//! of addresses, Services without a class. The events are the same as in Kubernetes' service controller.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -49,10 +49,13 @@ pub async fn run(cloud: Arc<Cloud>) {
     let of_services = queue.clone();
     services.on_later_change(move |change| of_services.add(ObjectKey::of(&**change.object())));
     let queue_all = {
-        let (services, queue) = (services.clone(), queue.clone());
+        let services = services.clone();
+        let queue = queue.clone();
         move |delay: Duration| {
             let concerned = services.list().into_iter().filter(|service| is_load_balancer(service) || has_finalizer(service));
-            concerned.for_each(|service| queue.add_after(ObjectKey::of(&*service), delay));
+            for service in concerned {
+                queue.add_after(ObjectKey::of(&*service), delay);
+            }
         }
     };
     let of_nodes = queue_all.clone();
@@ -128,10 +131,13 @@ fn describe(service: &Service, nodes: Vec<Machine>) -> LoadBalancer {
 }
 
 fn status_entry(ingress: &Ingress) -> LoadBalancerIngress {
-    let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
     let mode = if ingress.keeps_destination { "VIP" } else { "Proxy" };
-    let ip = given(&ingress.ip);
-    LoadBalancerIngress { ip_mode: ip.as_ref().map(|_| mode.to_owned()), ip, hostname: given(&ingress.hostname), ports: None }
+    let ip = non_empty(&ingress.ip);
+    LoadBalancerIngress { ip_mode: ip.as_ref().map(|_| mode.to_owned()), ip, hostname: non_empty(&ingress.hostname), ports: None }
+}
+
+fn non_empty(text: &str) -> Option<String> {
+    if text.is_empty() { None } else { Some(text.to_owned()) }
 }
 
 impl Balancers {
@@ -140,7 +146,7 @@ impl Balancers {
             self.ensured.lock().remove(key);
             return Ok(Next::Done);
         };
-        let current = annotation(&service.metadata, PROVIDER).filter(|_| has_finalizer(&service));
+        let current = if has_finalizer(&service) { annotation(&service.metadata, PROVIDER) } else { None };
         match (current, self.wanted_provider(&service, current)) {
             (Some(current), Some(wanted)) if current == wanted => self.ensure(&service, current).await,
             (Some(current), _) => self.clean_up(&service, current).await,
@@ -193,8 +199,8 @@ impl Balancers {
             }
             return None;
         };
-        let answered = connected.plugin.change_load_balancer(operation, balancer).await;
-        answered.inspect_err(|error| self.warn(service, &error.to_string())).ok()
+        let response = connected.plugin.change_load_balancer(operation, balancer).await;
+        response.inspect_err(|error| self.warn(service, &error.to_string())).ok()
     }
 
     async fn ensure(&self, service: &Service, provider: &str) -> Result<Next, ControllerError> {

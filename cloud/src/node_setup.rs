@@ -43,12 +43,16 @@ pub async fn run(cloud: Arc<Cloud>) {
     let nodes = cloud.nodes.clone();
     cloud.groups.on_later_change(move |_| {
         let waiting = nodes.list().into_iter().filter(|node| has_taint(node, UNINITIALIZED));
-        waiting.for_each(|node| of_groups.add(name(&node.metadata).to_owned()));
+        for node in waiting {
+            of_groups.add(name(&node.metadata).to_owned());
+        }
     });
     let mut connections = cloud.registry.subscribe();
     let following = async {
         loop {
-            cloud.nodes.list().iter().for_each(|node| queue.add(name(&node.metadata).to_owned()));
+            for node in cloud.nodes.list().iter() {
+                queue.add(name(&node.metadata).to_owned());
+            }
             if connections.changed().await.is_err() {
                 return;
             }
@@ -80,7 +84,7 @@ fn facts(cloud: &Cloud, node: &Node) -> Option<Facts> {
     let own_name = name(&node.metadata);
     let connections = cloud.registry.all();
     let listed_by = |provider: &str| connections.get(provider)?.machines.get(own_name).cloned();
-    // The name of a group's machine starts with that of the group.
+    // The name of a group's machine starts with the group's name.
     let group = own_name.rsplit_once('-').and_then(|(group, _)| cloud.groups.get(&ObjectKey::new("", group)));
     if let Some(group) = group
         && let Some(recorded) = group.status.machines.iter().find(|machine| machine.name == own_name)
@@ -99,18 +103,24 @@ fn facts(cloud: &Cloud, node: &Node) -> Option<Facts> {
 
 /// Only for a node of `--cloud-provider external`. Its own addresses stay first, as its certificate and its routes have them.
 fn changed_addresses(node: &Node, machine: &Machine) -> Option<Vec<NodeAddress>> {
-    let own = annotation(&node.metadata, PROVIDED_ADDRESSES).filter(|_| !machine.addresses.is_empty())?;
-    let address = |type_: &str, address: &str| NodeAddress { type_: type_.to_owned(), address: address.to_owned() };
-    let mut wanted: Vec<NodeAddress> = own.split(',').map(|ip| address("InternalIP", ip)).collect();
-    for listed in machine.addresses.iter().map(|listed| address(&listed.r#type, &listed.address)) {
+    if machine.addresses.is_empty() {
+        return None;
+    }
+    let own = annotation(&node.metadata, PROVIDED_ADDRESSES)?;
+    let mut wanted: Vec<NodeAddress> = own.split(',').map(|ip| node_address("InternalIP", ip)).collect();
+    for listed in machine.addresses.iter().map(|listed| node_address(&listed.r#type, &listed.address)) {
         if !wanted.contains(&listed) {
             wanted.push(listed);
         }
     }
     if wanted.iter().all(|address| address.type_ != "Hostname") {
-        wanted.push(address("Hostname", name(&node.metadata)));
+        wanted.push(node_address("Hostname", name(&node.metadata)));
     }
     (node.status.as_ref()?.addresses.as_ref() != Some(&wanted)).then_some(wanted)
+}
+
+fn node_address(type_: &str, address: &str) -> NodeAddress {
+    NodeAddress { type_: type_.to_owned(), address: address.to_owned() }
 }
 
 /// A merge patch; `None` if the Node has all that it should.
@@ -119,7 +129,9 @@ fn changes(node: &Node, Facts { provider, machine, group }: &Facts) -> Option<Va
     let mut labels = LabelMap::new();
     let mut new_taints = taints(node).to_vec();
     // Only once, so that people can change them on a single node.
-    if let Some(group) = group.as_ref().filter(|_| !old_labels.contains_key(GROUP) || has_taint(node, UNINITIALIZED)) {
+    if let Some(group) = group.as_ref()
+        && (!old_labels.contains_key(GROUP) || has_taint(node, UNINITIALIZED))
+    {
         labels.extend(group.spec.labels.clone());
         labels.insert(GROUP.to_owned(), name(&group.metadata).to_owned());
         new_taints.retain(|old| !group.spec.taints.iter().any(|own| own.key == old.key && own.effect == old.effect));

@@ -78,9 +78,12 @@ async fn reconcile(cloud: Arc<Cloud>, name: String) -> Result<Next, ControllerEr
 async fn read_secrets(cloud: &Cloud, spec: &ProviderSpec) -> Result<Settings> {
     let Some(name) = &spec.secret_name else { return Ok(Settings::new()) };
     let secrets: Api<Secret> = Api::namespaced(cloud.config.shared_client.clone(), SECRET_NAMESPACE);
-    let unreadable = |error| anyhow::anyhow!("cannot read the Secret {SECRET_NAMESPACE}/{name}: {}", message(&error));
+    let secret = secrets
+        .get(name)
+        .await
+        .map_err(|error| anyhow::anyhow!("cannot read the Secret {SECRET_NAMESPACE}/{name}: {}", message(&error)))?;
     let mut texts = Settings::new();
-    for (key, bytes) in secrets.get(name).await.map_err(unreadable)?.data.unwrap_or_default() {
+    for (key, bytes) in secret.data.unwrap_or_default() {
         let text = trireme_text::decode(&bytes.0).with_context(|| format!("the key {key} of the Secret {name} is not text"))?;
         texts.insert(key, text.trim_end_matches(['\r', '\n']).to_owned());
     }
@@ -151,7 +154,7 @@ async fn delete_node(cloud: &Cloud, node: &Node) {
     let name = name(&node.metadata);
     let unchanged = Preconditions { uid: node.metadata.uid.clone(), resource_version: node.metadata.resource_version.clone() };
     match writes::delete(&cloud.config.client, node, &DeleteParams::default().preconditions(unchanged)).await {
-        // The reason is that of Kubernetes' cloud controller manager.
+        // The reason is the same as in Kubernetes' cloud controller manager.
         Ok(()) => {
             cloud.recorder.event(node, EventKind::Normal, "DeletingNode", format!("The machine of {name} no longer exists"))
         }

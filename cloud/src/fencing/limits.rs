@@ -5,7 +5,7 @@
 pub struct Census {
     pub nodes: usize,
     pub silent: usize,
-    /// Those that are being powered off, or have been.
+    /// The nodes that are being powered off, or have been.
     pub fenced: usize,
 }
 
@@ -33,7 +33,7 @@ pub fn check_numbers(census: Census, max_percent: u32) -> Result<(), Obstacle> {
     }
 }
 
-/// `remaining` are the voters that answer, and whose machines stay on.
+/// `remaining` are the voters that respond, and whose machines stay on.
 pub fn check_quorum(remaining: usize, voters: usize) -> Result<(), Obstacle> {
     if remaining * 2 > voters { Ok(()) } else { Err(Obstacle::Quorum) }
 }

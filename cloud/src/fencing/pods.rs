@@ -14,10 +14,11 @@ use crate::context::{Cloud, is_workload, node_of};
 /// What the pods of one node mean for its fencing.
 #[derive(Debug, Default)]
 pub struct NodePods {
-    /// One that must not run twice, and could run elsewhere.
+    /// A pod that must not run twice, and could run elsewhere.
     pub waiting: Option<ObjectKey>,
-    /// One of those that a node with self-fencing stops. A node does not know the strategy of a Deployment.
-    pub waiting_with_state: Option<ObjectKey>,
+    /// A stateful pod among the waiting pods. Self-fencing stops only these, because a node does not know the strategy of a
+    /// Deployment.
+    pub waiting_stateful: Option<ObjectKey>,
     pub has_terminating: bool,
 }
 
@@ -42,7 +43,7 @@ impl Owners {
             if is_workload(&pod) && self.replacement_must_wait(&pod) && !cloud.has_local_volume(&pod) {
                 found.waiting.get_or_insert_with(|| ObjectKey::of(&*pod));
                 if must_not_run_twice(&pod, None) {
-                    found.waiting_with_state.get_or_insert_with(|| ObjectKey::of(&*pod));
+                    found.waiting_stateful.get_or_insert_with(|| ObjectKey::of(&*pod));
                 }
             }
         }
@@ -55,9 +56,9 @@ impl Owners {
     }
 
     fn deployment(&self, pod: &PodSummary) -> Option<Arc<Deployment>> {
-        let key = |name: &str| ObjectKey::new(namespace(&pod.metadata), name);
+        let namespace = namespace(&pod.metadata);
         let set = controller_of(&pod.metadata).filter(|owner| owner.kind == "ReplicaSet")?;
-        let set = self.replica_sets.get(&key(&set.name))?;
-        self.deployments.get(&key(&controller_of(&set.metadata)?.name))
+        let set = self.replica_sets.get(&ObjectKey::new(namespace, &set.name))?;
+        self.deployments.get(&ObjectKey::new(namespace, &controller_of(&set.metadata)?.name))
     }
 }

@@ -8,7 +8,7 @@ use trireme_controlloop::{ControllerError, EventKind, meta::name};
 
 use super::limits::{Obstacle, check_quorum};
 use crate::{
-    context::{Cloud, Voter},
+    context::Cloud,
     node_edits::{add_taint, out_of_service},
     objects::fenced_by,
     plugin::{Plugin, PluginError, messages::Request},
@@ -28,6 +28,7 @@ pub enum NotOff {
     Api(#[from] ControllerError),
 }
 
+/// Checks that a majority of the voters respond and run on machines that stay on when `node` is powered off.
 /// `also_fenced` has the nodes whose taint the cache may not show yet.
 pub async fn keeps_quorum(cloud: &Cloud, node: &Node, also_fenced: &[Arc<Node>]) -> Result<(), Obstacle> {
     let masters = &cloud.config.masters;
@@ -37,9 +38,10 @@ pub async fn keeps_quorum(cloud: &Cloud, node: &Node, also_fenced: &[Arc<Node>])
     }
     let mut off = cloud.nodes.list();
     off.retain(|other| fenced_by(other).is_some());
-    let stays_on = |voter: &&Voter| !voter.runs_on(node) && !off.iter().chain(also_fenced).any(|other| voter.runs_on(other));
-    let responses = join_all(voters.iter().filter(stays_on).map(|voter| masters.answers(&voter.name))).await;
-    check_quorum(responses.into_iter().filter(|responses| *responses).count(), voters.len())
+    let remaining =
+        voters.iter().filter(|voter| !voter.runs_on(node) && !off.iter().chain(also_fenced).any(|other| voter.runs_on(other)));
+    let reachable = join_all(remaining.map(|voter| masters.answers(&voter.name))).await;
+    check_quorum(reachable.into_iter().filter(|is_reachable| *is_reachable).count(), voters.len())
 }
 
 /// `node` is the Node as it was before the call. If it changes meanwhile, the machine may run again, and the taint is refused.

@@ -24,7 +24,7 @@ pub struct Restarts {
 
 impl Restarts {
     /// Whether the node's machine has yet to be started.
-    pub fn is_open(&self, cloud: &Cloud, node: &Node) -> bool {
+    pub fn is_needed(&self, cloud: &Cloud, node: &Node) -> bool {
         let Some(provider) = fenced_by(node) else { return false };
         let is_wanted =
             cloud.provider(provider).is_some_and(|it| it.spec.fencing.as_ref().is_some_and(|fencing| fencing.power_on));

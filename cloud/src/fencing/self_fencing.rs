@@ -1,4 +1,4 @@
-//! The leader's part of self-fencing: it waits until a node must have stopped its pods with state, and then tells the cluster.
+//! The leader's part of self-fencing: it waits until a node must have stopped its stateful pods, and then tells the cluster.
 //! [`trireme_placement::self_fencing`] has the protocol.
 
 use std::time::Duration;
@@ -18,8 +18,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// After this, the operator is told that the peers do not confirm.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// `node` has the fencing taint. Does nothing if the node loses that taint or its annotation meanwhile, because it may have renewed its
-/// lease then. A new leader waits for the whole time again.
+/// `node` has the fencing taint. Does nothing if the node loses that taint or its annotation meanwhile, because it may have
+/// renewed its lease then. A new leader waits for the whole time again.
 pub async fn attempt(cloud: &Cloud, node: &Node) -> Result<(), NotOff> {
     let node_name = name(&node.metadata);
     let Some(fencing) = SelfFencing::of(node) else { return Ok(()) };

@@ -46,10 +46,10 @@ impl Calls {
         for call in self.by_machine.values_mut() {
             let Some(ended) = call.running.as_mut().and_then(FutureExt::now_or_never) else { continue };
             call.running = None;
-            let panicked = |error: tokio::task::JoinError| {
-                Err(PluginError { operation: call.operation, cause: error.to_string(), is_throttled: false })
+            call.error = match ended {
+                Ok(result) => result.err(),
+                Err(panic) => Some(PluginError { operation: call.operation, cause: panic.to_string(), is_throttled: false }),
             };
-            call.error = ended.unwrap_or_else(panicked).err();
             call.state.has_succeeded = call.error.is_none();
             if let Some(error) = &call.error {
                 call.retry_at = Instant::now() + back_off(call.retries, FIRST_RETRY_DELAY, MAX_RETRY_DELAY);

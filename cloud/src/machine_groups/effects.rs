@@ -50,7 +50,10 @@ pub async fn carry_out(cloud: &Cloud, calls: &mut Calls, group: &Group, workload
 
 async fn call(cloud: &Cloud, calls: &mut Calls, group: &Group, machine: &GroupMachine, operation: Operation) {
     let spec = &group.object.spec;
-    let Some(provider) = group.provider.as_ref().filter(|_| calls.is_due(&machine.name, operation)) else { return };
+    let Some(provider) = &group.provider else { return };
+    if !calls.is_due(&machine.name, operation) {
+        return;
+    }
     let described = Machine {
         name: machine.name.clone(),
         id: provider.machines.get(&machine.name).map(|listed| listed.id.clone()).unwrap_or_default(),
@@ -72,7 +75,7 @@ async fn call(cloud: &Cloud, calls: &mut Calls, group: &Group, machine: &GroupMa
     calls.start(&spec.provider, provider.plugin.clone(), operation, request);
 }
 
-/// The API server refuses it while a disruption budget, or that of the zones, has no room.
+/// The API server refuses it while a disruption budget, or the zones' budget, has no room.
 async fn evict(cloud: &Cloud, pod: &PodSummary) {
     let key = ObjectKey::of(pod);
     // Not with `Api::evict`, which sends the options under a name that the API does not know.

@@ -35,7 +35,7 @@ pub struct Group {
 impl Group {
     pub fn new(object: MachineGroup, provider: Option<Arc<Connected>>) -> Self {
         let problem = provider_problem(&object.spec.provider, provider.as_deref());
-        let provider = provider.filter(|_| problem.is_none());
+        let provider = if problem.is_none() { provider } else { None };
         let problem = problem.or_else(|| invalid_label(&object).map(|why| Finding::fails("Invalid", why)));
         Self { status: object.status.clone(), object, provider, problem, events: Vec::new() }
     }
@@ -49,8 +49,8 @@ impl Group {
         if is_deleting(&self.object.metadata) { (0, 0) } else { (self.object.spec.min, self.object.spec.max) }
     }
 
-    /// How many machines may be added now. One that is being removed still costs money, and counts. Unreachable ones do not, up to
-    /// the maximum, so that the group can replace each of its machines once.
+    /// How many machines may be added now. One that is being removed still costs money, and counts. Unreachable ones do not, up
+    /// to the maximum, so that the group can replace each of its machines once.
     pub fn room(&self) -> usize {
         let can_add = self.provider.is_some() && invalid_label(&self.object).is_none();
         let max = self.bounds().1;

@@ -1,5 +1,5 @@
-//! Node autoscaling. Each pass reads all groups, moves their machines through the phases of `lifecycle`, decides on `scale_up` and
-//! `scale_down` with a forecast of the scheduler, writes the statuses, and only then has `effects`.
+//! Node autoscaling. Each pass reads all groups, moves their machines through the phases of `lifecycle`, decides on `scale_up`
+//! and `scale_down` with a forecast of the scheduler, writes the statuses, and only then has `effects`.
 
 mod calls;
 mod effects;
@@ -54,8 +54,9 @@ use crate::{
 const FINALIZER: &str = "trireme.io/machines";
 /// Pods that become pending within this time share one pass.
 const BATCH_TIME: Duration = Duration::from_millis(300);
-/// Between two passes without news, while any machine is on its way in or out, and otherwise.
+/// The delay between two passes while a machine is being added or removed.
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
+/// The delay between two passes at other times, unless a change starts one earlier.
 const QUIET_INTERVAL: Duration = Duration::from_secs(5);
 
 struct Autoscaler {
@@ -72,19 +73,19 @@ struct Autoscaler {
 }
 
 pub async fn run(cloud: Arc<Cloud>) {
-    let has_news = Arc::new(Notify::new());
+    let changed = Arc::new(Notify::new());
     let mut autoscaler = Autoscaler {
         api: Api::all(cloud.config.client.clone()),
         daemon_sets: cloud.config.informers.get(),
         budgets: cloud.config.informers.get(),
-        unschedulable: follow_unschedulable(&cloud.pods, has_news.clone()),
-        calls: Calls::new(has_news.clone()),
+        unschedulable: follow_unschedulable(&cloud.pods, changed.clone()),
+        calls: Calls::new(changed.clone()),
         closed_zones: ClosedZones::default(),
         idleness: Idleness::default(),
         strays: Strays::default(),
         cloud: cloud.clone(),
     };
-    let of_groups = has_news.clone();
+    let of_groups = changed.clone();
     cloud.groups.on_later_change_of(|group| Some(group.metadata.generation), move || of_groups.notify_one());
     let mut connections = cloud.registry.subscribe();
     tokio::join!(cloud.pods.synced(), autoscaler.daemon_sets.synced(), autoscaler.budgets.synced());
@@ -97,7 +98,7 @@ pub async fn run(cloud: Arc<Cloud>) {
             Some(BUSY_INTERVAL)
         });
         tokio::select! {
-            () = has_news.notified() => sleep(BATCH_TIME).await,
+            () = changed.notified() => sleep(BATCH_TIME).await,
             _ = connections.changed() => {}
             () = sleep(pause.unwrap_or_default()), if pause.is_some() => {}
         }
@@ -110,7 +111,7 @@ fn is_unschedulable(pod: &PodSummary) -> bool {
     is_refused && node_of(pod).is_none()
 }
 
-fn follow_unschedulable(pods: &Informer<PodSummary>, has_news: Arc<Notify>) -> Arc<Mutex<HashSet<String>>> {
+fn follow_unschedulable(pods: &Informer<PodSummary>, changed: Arc<Notify>) -> Arc<Mutex<HashSet<String>>> {
     let unschedulable = Arc::new(Mutex::new(HashSet::new()));
     let uids = unschedulable.clone();
     pods.on_change(move |change| {
@@ -118,7 +119,7 @@ fn follow_unschedulable(pods: &Informer<PodSummary>, has_news: Arc<Notify>) -> A
         if matches!(change, Change::Deleted(_)) || !is_unschedulable(pod) {
             uids.lock().remove(uid(&pod.metadata));
         } else if uids.lock().insert(uid(&pod.metadata).to_owned()) {
-            has_news.notify_one();
+            changed.notify_one();
         }
     });
     unschedulable
@@ -181,7 +182,9 @@ impl Autoscaler {
     async fn advance(&mut self, group: &mut Group, workloads: &Workloads, obstacles: &Obstacles) -> Result<(), ControllerError> {
         let now = self.cloud.now();
         for machine in group.status.machines.clone() {
-            if let Some(error) = self.calls.error(&machine.name).filter(|_| machine.phase != Phase::Running) {
+            if let Some(error) = self.calls.error(&machine.name)
+                && machine.phase != Phase::Running
+            {
                 group.problem.get_or_insert(Finding::fails("PluginFailed", format!("{}: {error}", machine.name)));
             }
             let node = self.cloud.node(&machine.name);
@@ -270,7 +273,10 @@ impl Autoscaler {
         let Some(forecasts) = &cloud.config.forecasts else {
             let problem =
                 Finding::fails("NoScheduler", "the scheduler is disabled, so machines are only added up to the minimum");
-            return groups.iter_mut().for_each(|group| _ = group.problem.get_or_insert(problem.clone()));
+            for group in groups.iter_mut() {
+                group.problem.get_or_insert(problem.clone());
+            }
+            return;
         };
         let mut candidates = self.idleness.candidates(&cloud, groups, workloads, obstacles, self.closed_zones.lost.is_empty());
         // The pods of one drain need their room before the next is planned.

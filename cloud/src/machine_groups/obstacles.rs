@@ -55,7 +55,8 @@ impl Obstacles {
         self.to_removal(name(&node.metadata), Some(node)).or_else(|| pods.iter().find_map(|pod| self.to_eviction(pod)))
     }
 
-    /// Why an unreachable machine must not be destroyed. It may only be cut off, and its disk may have the only copy of some data.
+    /// Why an unreachable machine must not be destroyed. It may only be cut off, and its disk may have the only copy of some
+    /// data.
     pub fn to_giving_up(&self, node: &Node, pods: &[Arc<PodSummary>]) -> Option<String> {
         if self.are_most_silent {
             return Some("more than half of all nodes are unreachable".to_owned());
@@ -63,7 +64,8 @@ impl Obstacles {
         self.to_drain(node, pods)
     }
 
-    /// Such a pod keeps an idle machine, as with the Cluster Autoscaler: it may be the only replica of an add-on that all pods need.
+    /// Such a pod keeps an idle machine, as with the Cluster Autoscaler: it may be the only replica of an add-on that all pods
+    /// need.
     pub fn is_unbudgeted_system_pod(&self, pod: &PodSummary) -> bool {
         let mut selectors = self.system_budgets.iter().filter_map(|budget| budget.spec.selector.as_ref());
         namespace(&pod.metadata) == SYSTEM_NAMESPACE
@@ -92,10 +94,13 @@ impl Obstacles {
             return Some(format!("nothing would replace the pod {key}"));
         }
         let disposable = annotation(&pod.metadata, SAFE_TO_EVICT_VOLUMES).unwrap_or_default();
-        let is_disposable = |volume: &str| disposable.split(',').any(|listed| listed.trim() == volume);
-        let volume = pod.writable_host_paths().iter().find(|volume| !is_disposable(volume))?;
+        let volume = pod.writable_host_paths().iter().find(|volume| !is_listed_in(disposable, volume))?;
         Some(format!("the pod {key} writes to the hostPath volume {volume}"))
     }
+}
+
+fn is_listed_in(list: &str, volume: &str) -> bool {
+    list.split(',').any(|listed| listed.trim() == volume)
 }
 
 /// A retained volume keeps its data when its `claimRef` is removed to offer it again.
@@ -104,7 +109,7 @@ fn may_have_data(volume: &Volume) -> bool {
     is_claimed || annotation(&volume.metadata, local_volumes::CREATED).is_some()
 }
 
-/// Whether only this machine can reach the volume. `labels` are those of its Node, if that exists.
+/// Whether only this machine can reach the volume. `labels` are the labels of its Node, if the Node exists.
 fn is_on(volume: &Volume, machine: &str, labels: Option<&LabelMap>) -> bool {
     if let Some(owner) = volume.metadata.labels.as_ref().and_then(|labels| labels.get(local_volumes::NODE_LABEL)) {
         return owner == machine;

@@ -68,7 +68,8 @@ impl Idleness {
             }
             let idle_time = Duration::from_secs(group.object.spec.idle_seconds.into());
             for machine in group.status.machines.iter().filter(|machine| machine.phase == Phase::Running) {
-                let Some((node, pods)) = cloud.node(&machine.name).zip(workloads.get(&machine.name)) else { continue };
+                let Some(node) = cloud.node(&machine.name) else { continue };
+                let Some(pods) = workloads.get(&machine.name) else { continue };
                 if size <= max {
                     if !is_calm || !is_ready(&node) || !is_idle(&node, pods, group.object.spec.idle_percent) {
                         continue;
@@ -96,7 +97,7 @@ impl Idleness {
         candidates
     }
 
-    /// A machine that could not be vacated waits its idle time again, so that others get their turn.
+    /// A machine that could not be vacated waits its idle time again, so that other machines are tried first.
     fn restart(&mut self, machine: &str) {
         self.since.remove(machine);
     }

@@ -76,15 +76,19 @@ pub fn grow(groups: &mut [Group], forecast: &mut Forecast, nodes: &[Arc<Node>], 
         for machine in &group.status.machines {
             let is_settling = machine.phase == Phase::Running && age(machine, now) < SETTLE_TIME;
             let is_coming = matches!(machine.phase, Phase::Requested | Phase::Joining) || is_settling;
-            if let Some(template) =
-                templates.get(machine.zone.as_str()).filter(|_| is_coming && !closed.is_avoided(group, &machine.zone))
+            if let Some(template) = templates.get(machine.zone.as_str())
+                && is_coming
+                && !closed.is_avoided(group, &machine.zone)
             {
                 forecast.expect_node(&machine.name, template);
             }
         }
         let zones = closed.open(group);
-        let of_zone = |zone: &String| ZoneSupply { node: templates[zone.as_str()].clone(), machines: group.count_in(zone) };
-        offered.push((position, Supply { limit: group.room(), zones: zones.iter().map(of_zone).collect() }, zones));
+        let mut supply = Supply { limit: group.room(), zones: Vec::with_capacity(zones.len()) };
+        for zone in &zones {
+            supply.zones.push(ZoneSupply { node: templates[zone.as_str()].clone(), machines: group.count_in(zone) });
+        }
+        offered.push((position, supply, zones));
     }
     // The smallest machine that fits costs least.
     offered.sort_by_key(|(_, supply, _)| {

@@ -1,5 +1,5 @@
-//! Reports the machines that a group has created and no longer knows, as after a restore from an older snapshot. They cost money, but
-//! are never removed automatically: the restored cluster does not know what is on their disks either.
+//! Reports the machines that a group has created and no longer knows, as after a restore from an older snapshot. They cost money,
+//! but are never removed automatically: the restored cluster does not know what is on their disks either.
 
 use std::{collections::HashMap, time::Duration};
 

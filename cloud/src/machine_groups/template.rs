@@ -28,7 +28,7 @@ pub fn allocatable(node: &Node) -> BTreeMap<String, Quantity> {
     all
 }
 
-/// `nodes` are those of the cluster.
+/// `nodes` are all nodes of the cluster.
 pub fn node(group: &Group, zone: &str, nodes: &[Arc<Node>]) -> NodeSpec {
     let spec = &group.object.spec;
     let architecture = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };

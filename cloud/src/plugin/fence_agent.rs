@@ -1,5 +1,5 @@
 //! Makes an agent of ClusterLabs' `fence-agents` a plug-in that offers `power-off` and `power-on`. An agent reads lines
-//! `name=value`, and answers with its exit code (`fence_action` in their `fencing.py`).
+//! `name=value`, and responds with its exit code (`fence_action` in their `fencing.py`).
 
 use std::{
     collections::BTreeMap,

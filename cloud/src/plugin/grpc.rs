@@ -53,8 +53,8 @@ pub async fn call(channel: &Channel, operation: Operation, mut request: Request)
     let mut client = Grpc::new(channel.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES);
     client.ready().await?;
     let path = PathAndQuery::from_static(operation.grpc_path());
-    let answered = client.unary(tonic::Request::new(request), path, ProstCodec::<Request, Answer>::default()).await;
-    answered.map(tonic::Response::into_inner).map_err(|status| {
+    let response = client.unary(tonic::Request::new(request), path, ProstCodec::<Request, Answer>::default()).await;
+    response.map(tonic::Response::into_inner).map_err(|status| {
         let error = anyhow!("{:?}: {}", status.code(), status.message());
         if status.code() == tonic::Code::Aborted { error.context(Throttled) } else { error }
     })

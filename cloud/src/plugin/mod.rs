@@ -74,9 +74,11 @@ impl Plugin {
                 Form::FenceAgent { program, nodes } => fence_agent::call(program, nodes, operation, &request).await,
             }
         };
-        let too_slow = |_| Err(anyhow::anyhow!("no response within {} s", self.time_limit.as_secs()));
-        let answered = timeout(self.time_limit, calling).await.unwrap_or_else(too_slow);
-        let checked = answered.and_then(|response| validation::check(&response).map(|()| response));
+        let result = match timeout(self.time_limit, calling).await {
+            Ok(result) => result,
+            Err(_) => Err(anyhow::anyhow!("no response within {} s", self.time_limit.as_secs())),
+        };
+        let checked = result.and_then(|response| validation::check(&response).map(|()| response));
         checked.map_err(|error| PluginError {
             operation,
             cause: without_secrets(&format!("{error:#}"), &request),
@@ -109,8 +111,7 @@ impl Plugin {
 fn without_secrets(text: &str, request: &Request) -> String {
     let secrets = request.secrets.values().chain(request.join.iter().map(|join| &join.token));
     let lines = secrets.flat_map(|secret| secret.lines()).map(str::trim).filter(|line| line.len() >= MIN_HIDDEN_CHARS);
-    let as_json = |line: &str| serde_json::Value::from(line).to_string().trim_matches('"').to_owned();
-    let mut hidden: Vec<String> = lines.flat_map(|line| [line.to_owned(), as_json(line)]).collect();
+    let mut hidden: Vec<String> = lines.flat_map(|line| [line.to_owned(), json_escaped(line)]).collect();
     // One secret may be a part of another.
     hidden.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
     let text = hidden.iter().fold(text.to_owned(), |text, secret| text.replace(secret, "[hidden]"));
@@ -120,6 +121,10 @@ fn without_secrets(text: &str, request: &Request) -> String {
         None | Some(0) => line,
         Some(excess) => "…".chars().chain(line.chars().skip(excess)).collect(),
     }
+}
+
+fn json_escaped(line: &str) -> String {
+    serde_json::Value::from(line).to_string().trim_matches('"').to_owned()
 }
 
 #[cfg(test)]
@@ -188,7 +193,8 @@ mod tests {
         };
         assert_eq!(power_off(0, 2, "7").await, Ok(true));
         assert_eq!(power_off(0, 0, "7").await, Ok(false));
-        assert!(power_off(1, 2, "7").await.is_err() && power_off(0, 1, "7").await.is_err());
+        assert_eq!(power_off(1, 2, "7").await.unwrap_err().cause, "exit status: 1");
+        assert_eq!(power_off(0, 1, "7").await.unwrap_err().cause, "exit status: 1");
         assert!(power_off(0, 2, "7\naction=on").await.unwrap_err().cause.contains("one line"));
     }
 }
