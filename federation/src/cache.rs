@@ -26,7 +26,7 @@ pub fn api_of(client: &Client, resource: &ApiResource, namespace: &str) -> Api<D
 }
 
 /// What a cache tells its owner.
-pub enum News {
+pub enum CacheEvent {
     Changed(ObjectKey),
     /// The first list is complete. It has these objects.
     Listed(Vec<ObjectKey>),
@@ -51,7 +51,7 @@ impl Cache {
         resource: ApiResource,
         namespace: &str,
         selection: ListParams,
-        tell: impl Fn(News) + Send + 'static,
+        on_event: impl Fn(CacheEvent) + Send + 'static,
     ) -> Arc<Self> {
         let api: Api<Lean<DynamicObject>> = match namespace {
             "" => Api::all_with(client.clone(), &resource),
@@ -59,12 +59,15 @@ impl Cache {
         };
         let content = Arc::new(Content::default());
         let fed = content.clone();
-        let watching = follow(api, selection, Retry::new(&resource.kind, 0)).for_each(move |update| {
-            if let Some(news) = fed.apply(update) {
-                tell(news);
+        let updates = follow(api, selection, Retry::new(&resource.kind, 0));
+        let watching = async move {
+            let mut updates = std::pin::pin!(updates);
+            while let Some(update) = updates.next().await {
+                if let Some(event) = fed.apply(update) {
+                    on_event(event);
+                }
             }
-            std::future::ready(())
-        });
+        };
         Arc::new(Self { resource, content, _watching: AbortOnDropHandle::new(tokio::spawn(watching)) })
     }
 
@@ -86,7 +89,7 @@ impl Content {
         self.objects.read().keys().cloned().collect()
     }
 
-    fn apply(&self, update: Update<DynamicObject>) -> Option<News> {
+    fn apply(&self, update: Update<DynamicObject>) -> Option<CacheEvent> {
         let key = match update {
             Update::Present(object) => {
                 let key = ObjectKey::of(&object);
@@ -97,8 +100,11 @@ impl Content {
                 self.objects.write().remove(&key);
                 key
             }
-            Update::Listed => return (!self.is_listed.swap(true, Ordering::AcqRel)).then(|| News::Listed(self.keys())),
+            Update::Listed => {
+                let was_listed = self.is_listed.swap(true, Ordering::AcqRel);
+                return if was_listed { None } else { Some(CacheEvent::Listed(self.keys())) };
+            }
         };
-        self.is_listed.load(Ordering::Acquire).then_some(News::Changed(key))
+        self.is_listed.load(Ordering::Acquire).then_some(CacheEvent::Changed(key))
     }
 }

@@ -87,7 +87,9 @@ fn without_addresses(spec: &mut Value) {
     remove(Some(spec), &["clusterIPs", "ipFamilies", "healthCheckNodePort"]);
     if spec["type"] == "LoadBalancer" {
         let ports = spec.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten();
-        ports.for_each(|port| remove(Some(port), &["nodePort"]));
+        for port in ports {
+            remove(Some(port), &["nodePort"]);
+        }
     }
 }
 
@@ -163,8 +165,10 @@ mod tests {
         let with = |operation: Value| for_member(&template, Some(3), &[&from_value(json!([operation])).unwrap()]);
         assert_eq!(replicas(&with(json!({"op": "add", "path": "/spec/paused", "value": true})).unwrap()), Some(3));
         assert_eq!(replicas(&with(json!({"op": "remove", "path": "/spec/replicas"})).unwrap()), None);
-        assert!(with(json!({"op": "replace", "path": "/metadata/name", "value": "b"})).is_err());
-        assert!(with(json!({"op": "replace", "path": "/spec/nothing", "value": 1})).is_err());
+        let renamed = with(json!({"op": "replace", "path": "/metadata/name", "value": "b"}));
+        assert_eq!(renamed.unwrap_err().to_string(), "an override must not change the kind, the namespace or the name");
+        let missing = with(json!({"op": "replace", "path": "/spec/nothing", "value": 1}));
+        assert_eq!(missing.unwrap_err().to_string(), "an override does not apply");
     }
 
     #[test]

@@ -9,7 +9,7 @@ const FAILURES_UNTIL_SILENT: u32 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Health {
-    /// It has never answered.
+    /// It has never responded.
     New,
     Ready,
     /// It gets no traffic of imported Services, and keeps its replicas.

@@ -221,7 +221,7 @@ async fn wait_until_reached(host: &Client, name: &str, working: Option<Registrat
         if is_probed && is_ready(&cluster) {
             return Ok(());
         }
-        let ready = conditions::find(&cluster.status.conditions, READY).filter(|_| is_probed);
+        let ready = if is_probed { conditions::find(&cluster.status.conditions, READY) } else { None };
         let why = ready.map_or("it has not tried yet", |ready| &ready.message);
         let is_late = Instant::now() >= deadline;
         if let Some(working) = &working
@@ -264,7 +264,7 @@ async fn create_account(member: &Client, account: &str) -> Result<Vec<u8>> {
     }
 }
 
-/// The copies stay. Returns what is left to do in a member that does not answer.
+/// The copies stay. Returns what is left to do in a member that does not respond.
 pub async fn leave(host: &Client, name: &str) -> Result<Option<String>> {
     let clusters: Api<MemberCluster> = Api::all(host.clone());
     let cluster = clusters.get_opt(name).await?;
@@ -290,8 +290,10 @@ pub async fn leave(host: &Client, name: &str) -> Result<Option<String>> {
         }
     };
     let is_revoked = matches!(timeout(JOIN_TIMEOUT, revoking).await, Ok(Ok(())));
-    Ok((!is_revoked)
-        .then(|| format!("kubectl delete --namespace {SYSTEM_NAMESPACE} clusterrolebinding,serviceaccount {account}")))
+    if is_revoked {
+        return Ok(None);
+    }
+    Ok(Some(format!("kubectl delete --namespace {SYSTEM_NAMESPACE} clusterrolebinding,serviceaccount {account}")))
 }
 
 /// Earlier releases could register one cluster under two names, which then use the same account.

@@ -6,7 +6,7 @@
 //! | `host::placements` | turns the Placements into rules, and watches the objects that they select | `rules` |
 //! | `host::planner` | plans the copies of each object, and writes their summed status into it | `copy`, `retention`, `shares`, `summary` |
 //! | `host::reports` | writes the status of each Placement | |
-//! | `member::contact` | probes one member, and runs a session while it answers | `health` |
+//! | `member::contact` | probes one member, and runs a session while it responds | `health` |
 //! | `member::copies` | makes the copies in one member equal to the plans | `writer` |
 //! | `services` | imports the exported Services of all members into one | `services::plan` |
 //!
@@ -46,7 +46,7 @@ use trireme_controlloop::{RecorderSink, crds};
 use self::state::Federation;
 pub use self::state::FederationConfig;
 
-/// The name in logs, events and `--disable`, and that of the service account.
+/// The name in logs, events and `--disable`, and the name of the service account.
 pub const NAME: &str = "federation";
 
 const RETRY_PAUSE: Duration = Duration::from_millis(500);

@@ -10,7 +10,7 @@ pub const KEEP_COPY: &str = "trireme.io/keep-copy";
 
 /// Why a member should no longer have a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cause {
+pub enum RemovalCause {
     /// This leader has seen the object being deleted in the host while it was placed.
     ObjectDeleted,
     /// No Placement selects the object for the member. A typo, a changed label or a restored snapshot has the same effect.
@@ -27,11 +27,11 @@ pub fn is_never_deleted(kind: &Kind) -> bool {
     )
 }
 
-pub fn may_delete(kind: &Kind, copy: &DynamicObject, cause: Cause) -> bool {
+pub fn may_delete(kind: &Kind, copy: &DynamicObject, cause: RemovalCause) -> bool {
     if is_never_deleted(kind) || annotation(&copy.metadata, KEEP_COPY) == Some("true") {
         return false;
     }
-    cause == Cause::ObjectDeleted || !may_take_data_along(kind, copy)
+    cause == RemovalCause::ObjectDeleted || !may_take_data_along(kind, copy)
 }
 
 fn may_take_data_along(kind: &Kind, copy: &DynamicObject) -> bool {
@@ -71,8 +71,8 @@ mod tests {
             ("multicluster.x-k8s.io", "ServiceExport", &plain, [true, true]),
         ] {
             let object = from_value(copy.clone()).unwrap();
-            let deleted =
-                [Cause::NotSelected, Cause::ObjectDeleted].map(|cause| may_delete(&Kind::new(group, kind), &object, cause));
+            let deleted = [RemovalCause::NotSelected, RemovalCause::ObjectDeleted]
+                .map(|cause| may_delete(&Kind::new(group, kind), &object, cause));
             assert_eq!(deleted, expected, "{kind} {copy}");
         }
     }

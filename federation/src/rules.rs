@@ -17,7 +17,7 @@ use crate::{
 
 /// What the host says about a kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Served {
+pub struct ServedKind {
     pub resource: ApiResource,
     pub is_namespaced: bool,
     pub has_status: bool,
@@ -27,7 +27,7 @@ pub struct Served {
 pub struct Rules {
     /// The oldest first. It wins if several select an object.
     pub rules: Vec<Rule>,
-    pub kinds: BTreeMap<Kind, Served>,
+    pub kinds: BTreeMap<Kind, ServedKind>,
     /// The kinds that an invalid Placement names. Which of their objects it means is not known.
     pub uncertain: BTreeSet<Kind>,
     /// Why each invalid Placement is so.
@@ -124,20 +124,22 @@ impl Rule {
 
     /// The overrides for one copy.
     pub fn patches(&self, kind: &Kind, object: &str, member: &ObjectMeta) -> Vec<&json_patch::Patch> {
-        let applies = |one: &&Override| {
-            one.kind == kind.name && one.name.as_deref().is_none_or(|name| name == object) && one.clusters.includes(member)
-        };
-        self.overrides.iter().filter(applies).map(|one| &one.patch).collect()
+        self.overrides
+            .iter()
+            .filter(|one| {
+                one.kind == kind.name && one.name.as_deref().is_none_or(|name| name == object) && one.clusters.includes(member)
+            })
+            .map(|one| &one.patch)
+            .collect()
     }
 }
 
 impl Rules {
     /// `served` looks up an `apiVersion` and a kind. The oldest Placement must come first.
-    pub fn new<'a>(placements: impl Iterator<Item = &'a Placement>, served: impl Fn(&str, &str) -> Option<Served>) -> Self {
+    pub fn new<'a>(placements: impl Iterator<Item = &'a Placement>, served: impl Fn(&str, &str) -> Option<ServedKind>) -> Self {
         let mut rules = Self::default();
         for placement in placements {
-            let known = placement.spec.objects.iter().try_for_each(|entry| rules.add_kind(entry, &served));
-            match known.and_then(|()| Rule::new(placement)) {
+            match rules.compile(placement, &served) {
                 Ok(rule) => rules.rules.push(rule),
                 Err(error) => {
                     rules.uncertain.extend(placement.spec.objects.iter().map(kind_of));
@@ -148,7 +150,15 @@ impl Rules {
         rules
     }
 
-    fn add_kind(&mut self, entry: &ObjectSelector, served: &impl Fn(&str, &str) -> Option<Served>) -> Result<()> {
+    /// Records the kinds that the Placement names, and builds its rule. After an error, the kinds recorded so far stay.
+    fn compile(&mut self, placement: &Placement, served: &impl Fn(&str, &str) -> Option<ServedKind>) -> Result<Rule> {
+        for entry in &placement.spec.objects {
+            self.add_kind(entry, served)?;
+        }
+        Rule::new(placement)
+    }
+
+    fn add_kind(&mut self, entry: &ObjectSelector, served: &impl Fn(&str, &str) -> Option<ServedKind>) -> Result<()> {
         let ObjectSelector { api_version, kind, namespace, .. } = entry;
         let found = served(api_version, kind).with_context(|| format!("this cluster has no kind {kind} in {api_version}"))?;
         ensure!(!found.is_namespaced || !namespace.is_empty(), "the entry for {kind} needs a namespace");
@@ -170,7 +180,7 @@ mod tests {
     fn an_invalid_placement_says_why_and_leaves_its_kinds_uncertain() {
         let served = |api_version: &str, kind: &str| {
             let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("", api_version, kind));
-            (kind != "Widget").then_some(Served { resource, is_namespaced: kind != "Namespace", has_status: false })
+            (kind != "Widget").then_some(ServedKind { resource, is_namespaced: kind != "Namespace", has_status: false })
         };
         let entry = |kind: &str, namespace: &str| json!({"apiVersion": "v1", "kind": kind, "namespace": namespace});
         let secret = entry("Secret", "n");

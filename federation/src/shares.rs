@@ -32,7 +32,7 @@ pub fn divide(total: u32, weights: &BTreeMap<String, u64>, object: &str) -> Shar
     shares
 }
 
-/// While replicas move, no member gives up its own before the others have theirs ready. `before` has only members that answer.
+/// While replicas move, no member gives up its own before the others have theirs ready. `before` has only members that respond.
 pub fn without_gap(wanted: &Shares, before: &Shares, ready: &Shares) -> Shares {
     let has_arrived = wanted.iter().all(|(member, share)| ready.get(member).unwrap_or(&0) >= share);
     let mut given = wanted.clone();

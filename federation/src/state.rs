@@ -35,13 +35,13 @@ use crate::{
 /// The labels of copies, and of the objects that import a Service. Their value is the host's id.
 const COPY_LABEL: &str = "trireme.io/federation";
 const IMPORT_LABEL: &str = "trireme.io/imported-by";
-/// How long decisions wait for the first lists of a member that answers.
+/// How long decisions wait for the first lists of a member that responds.
 pub const INITIAL_LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub struct FederationConfig {
     /// Has the permissions of the loops' own account.
     pub client: Client,
-    /// Has those of `system:kube-controller-manager`. It lists objects, reads Secrets and writes events.
+    /// Has the permissions of `system:kube-controller-manager`. It lists objects, reads Secrets and writes events.
     pub shared_client: Client,
     pub informers: Informers,
     pub clock: Arc<dyn Clock>,
@@ -61,9 +61,41 @@ pub struct Plan {
     pub is_object_deleted: bool,
     /// For each Placement, why it does not get what it asks for.
     pub problems: BTreeMap<String, String>,
-    /// `None` deletes a copy. Nothing is done in a member without an entry.
-    pub copies: BTreeMap<String, Option<Arc<DynamicObject>>>,
+    /// By member. A member that stays untouched has no entry.
+    pub copies: BTreeMap<String, Wanted>,
     pub division: Option<Division>,
+}
+
+impl Plan {
+    pub fn wanted_in(&self, member: &str) -> &Wanted {
+        self.copies.get(member).unwrap_or(&Wanted::Untouched)
+    }
+}
+
+/// What a plan wants for the copy in one member.
+#[derive(Debug)]
+pub enum Wanted {
+    /// Nothing is written. If the member has a copy, the copy stays.
+    Untouched,
+    Deleted,
+    Copy(Arc<DynamicObject>),
+}
+
+impl Wanted {
+    /// An object without a plan stays untouched in every member.
+    pub fn in_member<'a>(plan: Option<&'a Plan>, member: &str) -> &'a Self {
+        match plan {
+            Some(plan) => plan.wanted_in(member),
+            None => &Self::Untouched,
+        }
+    }
+
+    pub fn as_copy(&self) -> Option<&DynamicObject> {
+        match self {
+            Self::Copy(copy) => Some(copy),
+            Self::Untouched | Self::Deleted => None,
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -96,8 +128,8 @@ pub struct Federation {
     pub queue: Arc<WorkQueue<Key>>,
     /// The Services whose exports have changed in any member.
     pub services: Arc<WorkQueue<ObjectKey>>,
-    /// For `host::reports`.
-    pub has_news: Arc<Notify>,
+    /// Wakes `host::reports` when the status of a Placement may have changed.
+    pub report_needed: Arc<Notify>,
 }
 
 impl Federation {
@@ -115,7 +147,7 @@ impl Federation {
             plans: RwLock::default(),
             queue: WorkQueue::new("federation", config.seed),
             services: WorkQueue::new("federation-services", config.seed),
-            has_news: Arc::default(),
+            report_needed: Arc::default(),
             config,
         }
     }
@@ -136,27 +168,37 @@ impl Federation {
         self.plans.read().get(key).cloned()
     }
 
-    /// After a change of the rules or of the members.
+    /// Queues every known object and Service, which is needed after a change of the rules or of the members.
     pub fn plan_all(&self) {
         for ((kind, _), source) in self.sources.read().iter() {
-            source.keys().into_iter().for_each(|object| self.queue.add(Key { kind: kind.clone(), object }));
+            for object in source.keys() {
+                self.queue.add(Key { kind: kind.clone(), object });
+            }
         }
-        self.plans.read().keys().for_each(|key| self.queue.add(key.clone()));
+        for key in self.plans.read().keys() {
+            self.queue.add(key.clone());
+        }
         for session in self.sessions() {
             for (kind, copies) in session.copies.read().iter() {
-                copies.keys().into_iter().for_each(|object| self.queue.add(Key { kind: kind.clone(), object }));
+                for object in copies.keys() {
+                    self.queue.add(Key { kind: kind.clone(), object });
+                }
             }
-            session.exports.list().iter().for_each(|export| self.services.add(ObjectKey::of(&**export)));
-            session.own_imports().into_iter().for_each(|key| self.services.add(key));
+            for export in session.exports.list().iter() {
+                self.services.add(ObjectKey::of(&**export));
+            }
+            for key in session.own_imports() {
+                self.services.add(key);
+            }
         }
-        self.has_news.notify_one();
+        self.report_needed.notify_one();
     }
 }
 
 /// Written by its `member::contact`.
 pub struct Member {
     pub name: String,
-    /// The id of its cluster. Empty until it has answered.
+    /// The id of its cluster. Empty until it has responded.
     pub id: Mutex<String>,
     pub health: Mutex<Health>,
     pub session: RwLock<Option<Arc<Session>>>,
@@ -165,7 +207,7 @@ pub struct Member {
 }
 
 /// What is known of one object in one member.
-pub enum Found {
+pub enum CopyLookup {
     /// The member has not listed this kind yet, and probably will soon.
     Soon,
     Unknown,
@@ -182,18 +224,21 @@ impl Member {
         self.session.read().clone()
     }
 
-    pub fn find(&self, key: &Key) -> Found {
-        let session = self.session();
-        let cache = session.as_ref().and_then(|session| session.cache(&key.kind));
-        match session.zip(cache) {
-            Some((session, cache)) => session.copy_in(&cache, key).map_or(Found::Absent, Found::Present),
-            None if self.health().takes_objects() && self.since.lock().elapsed() < INITIAL_LIST_TIMEOUT => Found::Soon,
-            None => Found::Unknown,
+    pub fn find(&self, key: &Key) -> CopyLookup {
+        if let Some(session) = self.session()
+            && let Some(cache) = session.cache(&key.kind)
+        {
+            return session.copy_in(&cache, key).map_or(CopyLookup::Absent, CopyLookup::Present);
+        }
+        if self.health().takes_objects() && self.since.lock().elapsed() < INITIAL_LIST_TIMEOUT {
+            CopyLookup::Soon
+        } else {
+            CopyLookup::Unknown
         }
     }
 }
 
-/// The connection to a member, and what is cached of it. A member that has failed to answer gets a new one, as its watches may
+/// The connection to a member, and what is cached of it. A member that has failed to respond gets a new one, as its watches may
 /// hang.
 pub struct Session {
     pub member: String,

@@ -9,7 +9,7 @@ const NOT_SUMMED: [&str; 2] = ["observedGeneration", "collisionCount"];
 
 /// How the statuses of a kind are summed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Method {
+pub enum SumMethod {
     /// Every number is a count of pods.
     Workload,
     Job,
@@ -18,7 +18,7 @@ pub enum Method {
     Custom,
 }
 
-impl Method {
+impl SumMethod {
     /// `None` for a kind whose status the host's own controllers write.
     pub fn of(kind: &Kind) -> Option<Self> {
         match kind.parts() {
@@ -32,29 +32,29 @@ impl Method {
 }
 
 pub struct Statuses<'a> {
-    /// That of the host's object now.
+    /// The current status of the host's object.
     pub own: &'a Value,
     pub copies: &'a [&'a Value],
     /// The generation of the host's object, if every member has its copy and has observed it.
     pub observed_generation: Option<i64>,
 }
 
-pub fn sum(method: Method, Statuses { own, copies, observed_generation }: Statuses<'_>) -> Value {
+pub fn sum(method: SumMethod, Statuses { own, copies, observed_generation }: Statuses<'_>) -> Value {
     match method {
-        Method::Service => return load_balancers(copies),
-        Method::Job if is_finished(own) => return own.clone(),
+        SumMethod::Service => return load_balancers(copies),
+        SumMethod::Job if is_finished(own) => return own.clone(),
         _ => {}
     }
     let mut status = Map::new();
     for (field, value) in copies.iter().filter_map(|copy| copy.as_object()).flatten() {
-        let is_count = method != Method::Custom || field.to_ascii_lowercase().contains("replicas");
+        let is_count = method != SumMethod::Custom || field.to_ascii_lowercase().contains("replicas");
         match (status.get_mut(field), value) {
             _ if NOT_SUMMED.contains(&field.as_str()) || field == "conditions" => {}
             (Some(Value::Number(total)), Value::Number(more)) if is_count => {
                 *total = total.as_i64().unwrap_or(0).saturating_add(more.as_i64().unwrap_or(0)).min(i32::MAX.into()).into();
             }
             // The Jobs of a CronJob.
-            (Some(Value::Array(all)), Value::Array(more)) if method == Method::Workload => all.extend(more.clone()),
+            (Some(Value::Array(all)), Value::Array(more)) if method == SumMethod::Workload => all.extend(more.clone()),
             (Some(_), _) => {}
             (None, _) => drop(status.insert(field.clone(), value.clone())),
         }
@@ -67,10 +67,12 @@ pub fn sum(method: Method, Statuses { own, copies, observed_generation }: Status
     for field in NOT_SUMMED.into_iter().filter(|field| !own[*field].is_null()) {
         status[field] = own[field].clone();
     }
-    if let Some(generation) = observed_generation.filter(|_| copies.iter().any(|copy| !copy["observedGeneration"].is_null())) {
+    if let Some(generation) = observed_generation
+        && copies.iter().any(|copy| !copy["observedGeneration"].is_null())
+    {
         status["observedGeneration"] = json!(generation);
     }
-    if method == Method::Job {
+    if method == SumMethod::Job {
         as_job(&mut status, own, copies, observed_generation.is_some());
     }
     status
@@ -136,7 +138,9 @@ fn as_job(status: &mut Value, own: &Value, copies: &[&Value], has_all_copies: bo
 fn load_balancers(copies: &[&Value]) -> Value {
     let mut ingress: Vec<Value> =
         copies.iter().filter_map(|copy| copy["loadBalancer"]["ingress"].as_array()).flatten().cloned().collect();
-    ingress.iter_mut().filter(|entry| entry["ip"].is_string()).for_each(|entry| entry["ipMode"] = json!("Proxy"));
+    for entry in ingress.iter_mut().filter(|entry| entry["ip"].is_string()) {
+        entry["ipMode"] = json!("Proxy");
+    }
     json!({ "loadBalancer": if ingress.is_empty() { json!({}) } else { json!({ "ingress": ingress }) } })
 }
 
@@ -144,7 +148,7 @@ fn load_balancers(copies: &[&Value]) -> Value {
 mod tests {
     use super::*;
 
-    fn summed(method: Method, own: Value, copies: &[Value], observed_generation: Option<i64>) -> Value {
+    fn summed(method: SumMethod, own: Value, copies: &[Value], observed_generation: Option<i64>) -> Value {
         sum(method, Statuses { own: &own, copies: &copies.iter().collect::<Vec<_>>(), observed_generation })
     }
 
@@ -161,17 +165,17 @@ mod tests {
         let conditions = [one("Available", "False"), one("ReplicaFailure", "True")];
         let expected =
             |generation| json!({"replicas": 5, "readyReplicas": 3, "observedGeneration": generation, "conditions": conditions});
-        assert_eq!(summed(Method::Workload, json!({"observedGeneration": 3}), &copies, Some(4)), expected(4));
-        assert_eq!(summed(Method::Workload, json!({"observedGeneration": 3}), &copies, None), expected(3));
+        assert_eq!(summed(SumMethod::Workload, json!({"observedGeneration": 3}), &copies, Some(4)), expected(4));
+        assert_eq!(summed(SumMethod::Workload, json!({"observedGeneration": 3}), &copies, None), expected(3));
         let custom = [json!({"readyReplicas": 1, "port": 80}), json!({"readyReplicas": 2, "port": 80})];
-        assert_eq!(summed(Method::Custom, json!({}), &custom, Some(1)), json!({"readyReplicas": 3, "port": 80}));
+        assert_eq!(summed(SumMethod::Custom, json!({}), &custom, Some(1)), json!({"readyReplicas": 3, "port": 80}));
     }
 
     #[test]
     fn a_job_ends_when_it_has_in_every_member() {
         let complete = |at: &str| json!({"succeeded": 1, "completionTime": at, "conditions": [one("Complete", "True")]});
         let failed = json!({"failed": 2, "conditions": [one("Failed", "True")]});
-        let job = |copies: &[Value], generation| summed(Method::Job, json!({"failed": 1}), copies, generation);
+        let job = |copies: &[Value], generation| summed(SumMethod::Job, json!({"failed": 1}), copies, generation);
         assert_eq!(job(&[complete("1"), json!({"active": 1})], Some(1)), json!({"succeeded": 1, "failed": 1, "active": 1}));
         assert!(!is_finished(&job(&[complete("1")], None)) && !is_finished(&job(&[], Some(1))));
         assert_eq!(job(&[complete("2"), complete("1")], Some(1))["completionTime"], "2");

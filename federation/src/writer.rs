@@ -1,7 +1,7 @@
 //! Creates, changes and deletes the federation's objects in one member, and no others.
 //!
-//! An object is created with a plain `create`, which fails if the name is taken. It is changed with server-side apply and its uid, so
-//! that what the member's own controllers have set stays.
+//! An object is created with a plain `create`, which fails if the name is taken. It is changed with server-side apply and its
+//! uid, so that what the member's own controllers have set stays.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -87,10 +87,11 @@ fn includes(whole: &Value, part: &Value) -> bool {
 }
 
 fn has_metadata(current: &ObjectMeta, wanted: &ObjectMeta) -> bool {
-    let has = |all: &Option<BTreeMap<String, String>>, part: &Option<BTreeMap<String, String>>| {
-        part.iter().flatten().all(|(key, value)| all.as_ref().is_some_and(|all| all.get(key) == Some(value)))
-    };
-    has(&current.labels, &wanted.labels) && has(&current.annotations, &wanted.annotations)
+    has_entries(&current.labels, &wanted.labels) && has_entries(&current.annotations, &wanted.annotations)
+}
+
+fn has_entries(all: &Option<BTreeMap<String, String>>, part: &Option<BTreeMap<String, String>>) -> bool {
+    part.iter().flatten().all(|(key, value)| all.as_ref().is_some_and(|all| all.get(key) == Some(value)))
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -102,7 +103,7 @@ pub enum WriteError {
 }
 
 /// What the last write of an object has shown.
-enum Lesson {
+enum LastWrite {
     Foreign,
     /// The member has stored this version for it. It may differ from what was sent, as after a mutating webhook.
     Stored(Version),
@@ -121,12 +122,12 @@ fn version(object: &ObjectMeta) -> Version {
 pub struct Writer {
     client: Client,
     pub marks: Marks,
-    lessons: Mutex<HashMap<Key, Lesson>>,
+    last_writes: Mutex<HashMap<Key, LastWrite>>,
 }
 
 impl Writer {
     pub fn new(client: Client, marks: Marks) -> Self {
-        Self { client, marks, lessons: Mutex::default() }
+        Self { client, marks, last_writes: Mutex::default() }
     }
 
     /// `current` must have the marks, and `wanted` be stamped. Writes nothing if they agree.
@@ -143,18 +144,20 @@ impl Writer {
             None => self.create(resource, &key, wanted).await?,
         };
         if let Some(stored) = stored {
-            self.lessons.lock().insert(key, Lesson::Stored(version(&stored.metadata)));
+            self.last_writes.lock().insert(key, LastWrite::Stored(version(&stored.metadata)));
         }
         Ok(())
     }
 
     fn agrees(&self, key: &Key, current: &DynamicObject, wanted: &DynamicObject) -> bool {
         let is_as_stored =
-            || matches!(self.lessons.lock().get(key), Some(Lesson::Stored(it)) if *it == version(&current.metadata));
+            || matches!(self.last_writes.lock().get(key), Some(LastWrite::Stored(it)) if *it == version(&current.metadata));
         has_metadata(&current.metadata, &wanted.metadata) && (is_as_stored() || includes(&current.data, &wanted.data))
     }
 
-    /// `None` if the cache has only missed it so far.
+    /// Creates the object, and its namespace if that is missing. Returns `None` if the federation's own object exists and the
+    /// cache does not show it yet. A name that was foreign at the last attempt is read first, which avoids a create that would
+    /// fail.
     async fn create(
         &self,
         resource: &ApiResource,
@@ -162,7 +165,7 @@ impl Writer {
         wanted: &DynamicObject,
     ) -> Result<Option<DynamicObject>, WriteError> {
         let api = api_of(&self.client, resource, &key.object.namespace);
-        let was_foreign = matches!(self.lessons.lock().get(key), Some(Lesson::Foreign));
+        let was_foreign = matches!(self.last_writes.lock().get(key), Some(LastWrite::Foreign));
         let mut found = if was_foreign { api.get_opt(&key.object.name).await? } else { None };
         if found.is_none() {
             let options = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
@@ -180,11 +183,11 @@ impl Writer {
         if found.is_some_and(|found| self.marks.are_on(&resource.kind, &found.metadata)) {
             return Ok(None);
         }
-        self.lessons.lock().insert(key.clone(), Lesson::Foreign);
+        self.last_writes.lock().insert(key.clone(), LastWrite::Foreign);
         Err(WriteError::Foreign)
     }
 
-    /// With the marks, so that a Placement can take it over.
+    /// The namespace gets the marks, so that a Placement can take it over.
     async fn create_namespace(&self, name: &str, options: &PostParams) -> kube::Result<()> {
         let resource = ApiResource::erase::<Namespace>(&());
         let namespace = as_created(self.marks.stamp(DynamicObject::new(name, &resource).data(json!({}))));
@@ -203,8 +206,8 @@ impl Writer {
         let ObjectKey { namespace, name } = ObjectKey::of(wanted);
         let api = api_of(&self.client, resource, &namespace);
         if annotation(&current.metadata, CREATED).is_some() {
-            // The fields of a `create` have another owner than those of an apply, and no apply could remove them. kubectl repairs
-            // that in the same way when an object moves to server-side apply.
+            // The fields of a `create` and the fields of an apply have different owners, and no apply could remove them. kubectl
+            // repairs that in the same way when an object moves to server-side apply.
             let mut whole = api.get(&name).await?.metadata;
             if whole.uid == current.metadata.uid && own_created_fields(&mut whole) {
                 let metadata = json!({ "resourceVersion": whole.resource_version, "managedFields": whole.managed_fields });
@@ -233,7 +236,7 @@ impl Writer {
     }
 
     pub fn forget(&self, key: &Key) {
-        self.lessons.lock().remove(key);
+        self.last_writes.lock().remove(key);
     }
 }
 
@@ -247,11 +250,12 @@ fn lacks_namespace(error: &kube::Error) -> bool {
     status.is_not_found() && status.details.as_ref().is_some_and(|details| details.kind == "namespaces")
 }
 
-/// Returns whether there were any.
+/// Relabels the fields that the federation set with `create` as applied fields. Returns whether there were any.
 fn own_created_fields(object: &mut ObjectMeta) -> bool {
     let mut entries = object.managed_fields.iter_mut().flatten().filter(|entry| entry.manager.as_deref() == Some(FIELD_MANAGER));
-    let created = entries.find(|entry| entry.operation.as_deref() == Some("Update"));
-    created.map(|entry| entry.operation = Some("Apply".to_owned())).is_some()
+    let Some(created) = entries.find(|entry| entry.operation.as_deref() == Some("Update")) else { return false };
+    created.operation = Some("Apply".to_owned());
+    true
 }
 
 #[cfg(test)]

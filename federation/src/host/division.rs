@@ -19,7 +19,7 @@ use crate::{
     objects::Replicas,
     rules::Rule,
     shares::{Shares, divide, sum, without_gap},
-    state::{Division, Found, INITIAL_LIST_TIMEOUT, Member},
+    state::{CopyLookup, Division, INITIAL_LIST_TIMEOUT, Member},
 };
 
 /// Replicas that do not become ready in their new member leave the old one after this time.
@@ -30,7 +30,7 @@ pub struct Divided<'a> {
     pub rule: &'a Rule,
     pub template: &'a DynamicObject,
     pub total: u32,
-    /// The members that take objects, and those of them that the rule selects.
+    /// The members that take objects, and the subset that the rule selects.
     pub members: &'a [Arc<Member>],
     pub selected: &'a [Arc<Member>],
 }
@@ -43,13 +43,13 @@ impl Divided<'_> {
         let mut is_complete = true;
         for member in self.members {
             match member.find(self.key) {
-                Found::Present(copy) => {
+                CopyLookup::Present(copy) => {
                     let count = copy.data["status"]["readyReplicas"].as_u64().unwrap_or(0);
                     ready.insert(member.name.clone(), count.try_into().unwrap_or(u32::MAX));
                     current.insert(member.name.clone(), replicas(&copy).unwrap_or(0));
                 }
-                Found::Soon => is_complete = false,
-                Found::Unknown | Found::Absent => {}
+                CopyLookup::Soon => is_complete = false,
+                CopyLookup::Unknown | CopyLookup::Absent => {}
             }
         }
         // A new leader goes on from the copies.
@@ -90,10 +90,12 @@ impl Divided<'_> {
         let demand = Demand::of(&PodSummary::of(&Pod { spec: Some(spec.clone()), ..Pod::default() }), &spec);
         // All at once, so that all members begin to list.
         let free: Vec<Option<u64>> = self.selected.iter().map(|member| free_room(member, &demand)).collect();
-        let of_member = |(member, free): (&Arc<Member>, Option<u64>)| {
-            Some((member.name.clone(), free?.saturating_add(ready.get(&member.name).copied().unwrap_or(0).into())))
-        };
-        self.selected.iter().zip(free).map(of_member).collect()
+        let mut rooms = BTreeMap::new();
+        for (member, free) in self.selected.iter().zip(free) {
+            let running = ready.get(&member.name).copied().unwrap_or(0);
+            rooms.insert(member.name.clone(), free?.saturating_add(running.into()));
+        }
+        Some(rooms)
     }
 }
 
@@ -106,8 +108,12 @@ fn free_room(member: &Member, demand: &Demand) -> Option<u64> {
     if nodes.synced().now_or_never().and(pods.synced().now_or_never()).is_none() {
         return (asked_at.elapsed() >= INITIAL_LIST_TIMEOUT).then_some(0);
     }
-    let (nodes, pods) = (nodes.list(), pods.list());
-    let phase_of = |pod: &PodSummary| pod.status.as_ref().and_then(|status| status.phase.clone());
-    let unfinished = pods.iter().map(Arc::as_ref).filter(|pod| !matches!(phase_of(pod).as_deref(), Some("Succeeded" | "Failed")));
+    let nodes = nodes.list();
+    let pods = pods.list();
+    let unfinished = pods.iter().map(Arc::as_ref).filter(|pod| !is_finished(pod));
     Some(Room::of(nodes.iter().map(Arc::as_ref).filter(|node| is_ready(node)), unfinished).count(demand))
+}
+
+fn is_finished(pod: &PodSummary) -> bool {
+    matches!(pod.status.as_ref().and_then(|status| status.phase.as_deref()), Some("Succeeded" | "Failed"))
 }

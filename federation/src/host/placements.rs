@@ -16,10 +16,10 @@ use trireme_controlloop::error::is_not_found;
 use trireme_placement::federation::Selection;
 
 use crate::{
-    cache::{Cache, News},
+    cache::{Cache, CacheEvent},
     key::{Key, Kind},
     objects::{Placement, RecordedKind},
-    rules::{Rules, Served, selected},
+    rules::{Rules, ServedKind, selected},
     state::{Federation, FederationConfig},
 };
 
@@ -67,7 +67,7 @@ pub async fn run(federation: Arc<Federation>) {
         let is_complete = rules.invalid.is_empty();
         let is_same_failure = federation.rules.borrow().as_ref().is_some_and(|old| !is_complete && **old == rules);
         if !is_same_failure {
-            adopt(&federation, rules);
+            publish_rules(&federation, rules);
         }
         tokio::select! {
             () = has_changed.notified() => {}
@@ -84,15 +84,18 @@ async fn discover(client: &Client, version: &str) -> kube::Result<APIResourceLis
     }
 }
 
-fn served(list: &APIResourceList, kind: &str) -> Option<Served> {
-    let can_watch = |verbs: &[String]| verbs.iter().any(|verb| verb == "watch");
+fn served(list: &APIResourceList, kind: &str) -> Option<ServedKind> {
     let found = list.resources.iter().find(|one| one.kind == kind && !one.name.contains('/') && can_watch(&one.verbs))?;
     let recorded = RecordedKind { api_version: list.group_version.clone(), kind: kind.to_owned(), plural: found.name.clone() };
     let has_status = list.resources.iter().any(|one| one.name == format!("{}/status", found.name));
-    Some(Served { resource: recorded.resource(), is_namespaced: found.namespaced, has_status })
+    Some(ServedKind { resource: recorded.resource(), is_namespaced: found.namespaced, has_status })
 }
 
-fn adopt(federation: &Federation, rules: Rules) {
+fn can_watch(verbs: &[String]) -> bool {
+    verbs.iter().any(|verb| verb == "watch")
+}
+
+fn publish_rules(federation: &Federation, rules: Rules) {
     let mut sources = HashMap::new();
     for entry in rules.rules.iter().flat_map(|rule| &rule.selected) {
         let kind = Kind::new(&entry.group, &entry.kind);
@@ -110,13 +113,17 @@ fn adopt(federation: &Federation, rules: Rules) {
 fn watch(federation: &Federation, resource: ApiResource, namespace: &str) -> Arc<Cache> {
     let kind = Kind::of(&resource);
     let queue = federation.queue.clone();
-    let has_news = federation.has_news.clone();
-    Cache::start(&federation.config.shared_client, resource, namespace, ListParams::default(), move |news| {
+    let report_needed = federation.report_needed.clone();
+    Cache::start(&federation.config.shared_client, resource, namespace, ListParams::default(), move |event| {
         let add = |object| queue.add(Key { kind: kind.clone(), object });
-        match news {
-            News::Changed(object) => add(object),
-            News::Listed(objects) => objects.into_iter().for_each(add),
+        match event {
+            CacheEvent::Changed(object) => add(object),
+            CacheEvent::Listed(objects) => {
+                for object in objects {
+                    add(object);
+                }
+            }
         }
-        has_news.notify_one();
+        report_needed.notify_one();
     })
 }

@@ -16,9 +16,9 @@ use crate::{
     copy,
     key::Key,
     objects::Replicas,
-    retention::{Cause, KEEP_COPY, may_delete},
-    rules::{Rule, Rules, Served},
-    state::{Federation, Found, Member, Plan},
+    retention::{KEEP_COPY, RemovalCause, may_delete},
+    rules::{Rule, Rules, ServedKind},
+    state::{CopyLookup, Federation, Member, Plan, Wanted},
     summary::is_finished,
     writer::has_content,
 };
@@ -34,6 +34,8 @@ pub async fn run(federation: Arc<Federation>) {
     run_workers(federation.queue.clone(), WORKERS, federation.shutdown.clone(), move |key| reconcile(shared.clone(), key)).await;
 }
 
+/// Plans one object by the oldest rule that selects it, and then writes its summed status. If no rule selects the object, the
+/// plan deletes its copies. The previous plan stays in force while a list that the new plan needs is missing.
 async fn reconcile(federation: Arc<Federation>, key: Key) -> Result<Next, ControllerError> {
     let rules = federation.rules.borrow().clone().unwrap_or_default();
     let previous = federation.plan(&key);
@@ -46,29 +48,44 @@ async fn reconcile(federation: Arc<Federation>, key: Key) -> Result<Next, Contro
         Source::Present(source) => (Some(source), false),
     };
     let source = source.filter(|source| !copy::is_made_by_each_cluster(&key.kind, source));
-    let selects = |rule: &&Rule| source.as_ref().is_some_and(|source| rule.selects(&key.kind, &source.metadata));
-    let mut selecting = rules.rules.iter().filter(selects);
     let mut members = federation.members();
     members.retain(|member| member.health().takes_objects());
-    let Some((rule, source)) = selecting.next().zip(source.as_deref()) else {
-        let cause = if is_object_deleted { Cause::ObjectDeleted } else { Cause::NotSelected };
-        members.retain(|member| has_copy_to_delete(member, &key, cause));
-        let copies = members.iter().map(|member| (member.name.clone(), None)).collect();
-        let removal = Plan { copies, is_object_deleted, ..Plan::default() };
-        adopt(&federation, &key, (!members.is_empty() && !rules.uncertain.contains(&key.kind)).then_some(removal));
+    let Some(source) = source.as_deref() else {
+        let cause = if is_object_deleted { RemovalCause::ObjectDeleted } else { RemovalCause::NotSelected };
+        plan_removal(&federation, &rules, &key, members, cause);
+        return Ok(Next::Done);
+    };
+    let mut selecting = rules.rules.iter().filter(|rule| rule.selects(&key.kind, &source.metadata));
+    let Some(rule) = selecting.next() else {
+        plan_removal(&federation, &rules, &key, members, RemovalCause::NotSelected);
         return Ok(Next::Done);
     };
     let served = &rules.kinds[&key.kind];
-    let Some(mut plan) = plan(&federation, &key, (rule, served), source, &members) else { return Ok(Next::After(LIST_WAIT)) };
+    let Some(mut plan) = plan_copies(&federation, &key, rule, served, source, &members) else {
+        return Ok(Next::After(LIST_WAIT));
+    };
     for other in selecting {
         plan.problems.insert(other.name.clone(), format!("{key} follows the older Placement {}", rule.name));
     }
     let moving_until = plan.division.as_ref().filter(|division| division.given != division.wanted).map(|it| it.deadline);
-    let Some(plan) = adopt(&federation, &key, Some(plan)) else { return Ok(Next::Done) };
-    match results::bring_home(&federation, &key, served, source, &plan).await? {
+    let Some(plan) = publish_plan(&federation, &key, Some(plan)) else { return Ok(Next::Done) };
+    match results::write_host_status(&federation, &key, served, source, &plan).await? {
         Next::Done => Ok(moving_until.map_or(Next::Done, |deadline| Next::After(deadline - Instant::now()))),
         next => Ok(next),
     }
+}
+
+/// Plans the deletion of the copies that may be deleted for this cause. If there are none, or if the rules for the kind are
+/// uncertain, the object is left without a plan.
+fn plan_removal(federation: &Federation, rules: &Rules, key: &Key, mut members: Vec<Arc<Member>>, cause: RemovalCause) {
+    members.retain(|member| has_copy_to_delete(member, key, cause));
+    if members.is_empty() || rules.uncertain.contains(&key.kind) {
+        publish_plan(federation, key, None);
+        return;
+    }
+    let copies = members.iter().map(|member| (member.name.clone(), Wanted::Deleted)).collect();
+    let is_object_deleted = matches!(cause, RemovalCause::ObjectDeleted);
+    publish_plan(federation, key, Some(Plan { copies, is_object_deleted, ..Plan::default() }));
 }
 
 /// What is known of an object in the host.
@@ -96,15 +113,19 @@ fn find_source(federation: &Federation, rules: &Rules, key: &Key) -> Source {
 }
 
 /// A copy that shows up in the member's cache later has its object planned again.
-fn has_copy_to_delete(member: &Member, key: &Key, cause: Cause) -> bool {
-    matches!(member.find(key), Found::Present(copy) if may_delete(&key.kind, &copy, cause))
+fn has_copy_to_delete(member: &Member, key: &Key, cause: RemovalCause) -> bool {
+    matches!(member.find(key), CopyLookup::Present(copy) if may_delete(&key.kind, &copy, cause))
 }
 
-/// `members` are those that take objects. `None` while the plan needs a list that will come soon.
-fn plan(
+/// Plans the copy in each of `members`, which are the members that take objects. Returns `None` while the plan needs a list that
+/// will come soon.
+///
+/// A problem never deletes a copy: if no selected member is ready, or an override fails, the affected members stay untouched.
+fn plan_copies(
     federation: &Federation,
     key: &Key,
-    (rule, served): (&Rule, &Served),
+    rule: &Rule,
+    served: &ServedKind,
     source: &DynamicObject,
     members: &[Arc<Member>],
 ) -> Option<Plan> {
@@ -126,7 +147,9 @@ fn plan(
     }
     let mut selected = members.to_vec();
     selected.retain(|member| federation.cluster(&member.name).is_some_and(|cluster| rule.clusters.includes(&cluster.metadata)));
-    if let Some(total) = copy::replicas(&template).filter(|_| rule.replicas != Replicas::Copied) {
+    if rule.replicas != Replicas::Copied
+        && let Some(total) = copy::replicas(&template)
+    {
         let previous = federation.plan(key);
         let divided = Divided { key, rule, template: &template, total, members, selected: &selected };
         plan.division = Some(divided.decide(previous.as_ref().and_then(|previous| previous.division.as_ref()))?);
@@ -137,35 +160,38 @@ fn plan(
         return Some(plan);
     }
     // Members without overrides share a copy for each number of replicas.
-    let mut plain: BTreeMap<Option<u32>, Arc<DynamicObject>> = BTreeMap::new();
+    let mut unpatched: BTreeMap<Option<u32>, Arc<DynamicObject>> = BTreeMap::new();
     for member in members {
         let Some(cluster) = federation.cluster(&member.name) else { continue };
         let share = plan.division.as_ref().and_then(|division| division.given.get(&member.name).copied());
         if share.is_none() && !rule.clusters.includes(&cluster.metadata) {
-            if has_copy_to_delete(member, key, Cause::NotSelected) {
-                plan.copies.insert(member.name.clone(), None);
+            if has_copy_to_delete(member, key, RemovalCause::NotSelected) {
+                plan.copies.insert(member.name.clone(), Wanted::Deleted);
             }
             continue;
         }
         let patches = rule.patches(&key.kind, &key.object.name, &cluster.metadata);
-        let made = match plain.get(&share).filter(|_| patches.is_empty()) {
-            Some(shared) => Ok(shared.clone()),
-            None => copy::for_member(&template, share, &patches).map(|copy| Arc::new(federation.copy_marks.stamp(copy))),
+        let made = match unpatched.get(&share) {
+            Some(shared) if patches.is_empty() => Ok(shared.clone()),
+            _ => copy::for_member(&template, share, &patches).map(|copy| Arc::new(federation.copy_marks.stamp(copy))),
         };
         match made {
             Ok(copy) => {
                 if patches.is_empty() {
-                    plain.insert(share, copy.clone());
+                    unpatched.insert(share, copy.clone());
                 }
-                plan.copies.insert(member.name.clone(), Some(copy));
+                plan.copies.insert(member.name.clone(), Wanted::Copy(copy));
             }
-            Err(error) => drop(plan.problems.insert(rule.name.clone(), format!("{key} in {}: {error:#}", member.name))),
+            Err(error) => {
+                plan.problems.insert(rule.name.clone(), format!("{key} in {}: {error:#}", member.name));
+            }
         }
     }
     Some(plan)
 }
 
-fn adopt(federation: &Federation, key: &Key, plan: Option<Plan>) -> Option<Arc<Plan>> {
+/// Stores the plan, or removes it for `None`, and queues the object in each member whose part of the plan has changed.
+fn publish_plan(federation: &Federation, key: &Key, plan: Option<Plan>) -> Option<Arc<Plan>> {
     let plan = plan.map(Arc::new);
     let previous = match &plan {
         Some(plan) => federation.plans.write().insert(key.clone(), plan.clone()),
@@ -175,16 +201,17 @@ fn adopt(federation: &Federation, key: &Key, plan: Option<Plan>) -> Option<Arc<P
         return None;
     }
     for session in federation.sessions() {
-        let [old, new] = [&previous, &plan].map(|plan| plan.as_ref().and_then(|plan| plan.copies.get(&session.member)));
+        let old = Wanted::in_member(previous.as_deref(), &session.member);
+        let new = Wanted::in_member(plan.as_deref(), &session.member);
         let is_same = match (old, new) {
-            (Some(Some(old)), Some(Some(new))) => has_content(old, new),
-            (None, None) | (Some(None), Some(None)) => true,
+            (Wanted::Copy(old), Wanted::Copy(new)) => has_content(old, new),
+            (Wanted::Untouched, Wanted::Untouched) | (Wanted::Deleted, Wanted::Deleted) => true,
             _ => false,
         };
         if !is_same {
             session.queue.add(key.clone());
         }
     }
-    federation.has_news.notify_one();
+    federation.report_needed.notify_one();
     plan
 }

@@ -21,7 +21,7 @@ use trireme_controlloop::{
 use crate::{
     objects::{PlacedIn, Placement, PlacementStatus, READY},
     rules::Rules,
-    state::{Federation, Found, INITIAL_LIST_TIMEOUT},
+    state::{CopyLookup, Federation, INITIAL_LIST_TIMEOUT},
     writer::has_content,
 };
 
@@ -39,19 +39,19 @@ struct Tally {
 
 pub async fn run(federation: Arc<Federation>) {
     loop {
-        federation.has_news.notified().await;
+        federation.report_needed.notified().await;
         sleep(MIN_PAUSE).await;
         let Some(rules) = federation.rules.borrow().clone() else { continue };
         // The numbers would fall for a moment.
         let Some(mut tallies) = count(&federation) else {
-            federation.has_news.notify_one();
+            federation.report_needed.notify_one();
             continue;
         };
         for placement in federation.placements.list() {
             let tally = tallies.remove(name(&placement.metadata)).unwrap_or_default();
             if let Err(error) = report(&federation, &rules, &placement, tally).await {
                 tracing::debug!(%error, "failed to write the status of a Placement; retrying");
-                federation.has_news.notify_one();
+                federation.report_needed.notify_one();
             }
         }
     }
@@ -71,15 +71,16 @@ fn count(federation: &Federation) -> Option<HashMap<String, Tally>> {
         tally.objects += 1;
         tally.generations.insert(plan.generation);
         for (name, wanted) in &plan.copies {
-            let Some((member, wanted)) = members.get(name).zip(wanted.as_ref()) else { continue };
+            let Some(member) = members.get(name) else { continue };
+            let Some(wanted) = wanted.as_copy() else { continue };
             let placed =
                 tally.clusters.entry(name.clone()).or_insert_with(|| PlacedIn { name: name.clone(), ..PlacedIn::default() });
             placed.objects += 1;
             match member.find(key) {
-                Found::Soon => return None,
-                Found::Present(copy) if has_content(&copy, wanted) => placed.current += 1,
-                Found::Present(_) | Found::Absent => {}
-                Found::Unknown => {
+                CopyLookup::Soon => return None,
+                CopyLookup::Present(copy) if has_content(&copy, wanted) => placed.current += 1,
+                CopyLookup::Present(_) | CopyLookup::Absent => {}
+                CopyLookup::Unknown => {
                     let seconds = INITIAL_LIST_TIMEOUT.as_secs();
                     tally
                         .problems

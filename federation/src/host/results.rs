@@ -18,33 +18,40 @@ use crate::{
     cache::api_of,
     copy::replicas,
     key::Key,
-    rules::Served,
-    state::{Federation, Found, Plan},
-    summary::{Method, Statuses, sum},
+    rules::ServedKind,
+    state::{CopyLookup, Federation, Plan},
+    summary::{Statuses, SumMethod, sum},
     writer::has_content,
 };
 
 const LIST_WAIT: Duration = Duration::from_millis(250);
 
-pub async fn bring_home(
+/// Sums the statuses of the copies, and writes the sum into the host's object. Once the copies of a workload are current and have
+/// enough ready replicas, it also deletes the ReplicaSets and pods that the host ran before the object was placed.
+///
+/// Nothing is written while a member is about to list its copies, because the sum would drop for a moment.
+pub async fn write_host_status(
     federation: &Federation,
     key: &Key,
-    served: &Served,
+    served: &ServedKind,
     source: &DynamicObject,
     plan: &Plan,
 ) -> Result<Next, ControllerError> {
-    let Some(method) = Method::of(&key.kind).filter(|_| served.has_status) else { return Ok(Next::Done) };
-    if method == Method::Job && plan.copies.is_empty() {
+    if !served.has_status {
+        return Ok(Next::Done);
+    }
+    let Some(method) = SumMethod::of(&key.kind) else { return Ok(Next::Done) };
+    if method == SumMethod::Job && plan.copies.is_empty() {
         return Ok(Next::Done);
     }
     let mut copies: Vec<Arc<DynamicObject>> = Vec::new();
     let mut is_observed = plan.placement.as_ref().is_some_and(|own| !plan.problems.contains_key(own));
     for member in federation.members().iter().filter(|member| member.health().takes_objects()) {
-        let wanted = plan.copies.get(&member.name).and_then(Option::as_ref);
+        let wanted = plan.wanted_in(&member.name).as_copy();
         match member.find(key) {
-            Found::Soon => return Ok(Next::After(LIST_WAIT)),
-            Found::Unknown | Found::Absent => is_observed &= wanted.is_none(),
-            Found::Present(copy) => {
+            CopyLookup::Soon => return Ok(Next::After(LIST_WAIT)),
+            CopyLookup::Unknown | CopyLookup::Absent => is_observed &= wanted.is_none(),
+            CopyLookup::Present(copy) => {
                 let generation = copy.data["status"]["observedGeneration"].as_i64();
                 let has_observed = generation.is_none() || generation == copy.metadata.generation;
                 is_observed &= wanted.is_none_or(|wanted| has_content(&copy, wanted) && has_observed && !is_new(method, &copy));
@@ -53,20 +60,22 @@ pub async fn bring_home(
         }
     }
     let statuses: Vec<&Value> = copies.iter().map(|copy| &copy.data["status"]).collect();
-    let observed_generation = source.metadata.generation.filter(|_| is_observed);
+    let observed_generation = if is_observed { source.metadata.generation } else { None };
     let status = sum(method, Statuses { own: &source.data["status"], copies: &statuses, observed_generation });
     let has_arrived = is_observed && status["readyReplicas"].as_u64().unwrap_or(0) >= replicas(source).unwrap_or(0).into();
     write_status(federation, key, served, source, status).await?;
-    if has_arrived && method == Method::Workload {
-        stop_own::<ReplicaSet>(federation, source).await?;
-        stop_own::<PodSummary>(federation, source).await?;
+    if has_arrived && method == SumMethod::Workload {
+        delete_owned_in_host::<ReplicaSet>(federation, source).await?;
+        delete_owned_in_host::<PodSummary>(federation, source).await?;
     }
     Ok(Next::Done)
 }
 
-/// Whether the member's controller has yet to write its first status. That of a CronJob may stay empty.
-fn is_new(method: Method, copy: &DynamicObject) -> bool {
-    method == Method::Workload && copy.data["spec"]["selector"].is_object() && copy.data["status"]["observedGeneration"].is_null()
+/// Whether the member's controller has yet to write its first status. The status of a CronJob may stay empty.
+fn is_new(method: SumMethod, copy: &DynamicObject) -> bool {
+    method == SumMethod::Workload
+        && copy.data["spec"]["selector"].is_object()
+        && copy.data["status"]["observedGeneration"].is_null()
 }
 
 /// The API server leaves out some counts that are 0, and adds others.
@@ -77,7 +86,7 @@ fn without_zeros(status: &Value) -> Vec<(&String, &Value)> {
 async fn write_status(
     federation: &Federation,
     key: &Key,
-    served: &Served,
+    served: &ServedKind,
     source: &DynamicObject,
     status: Value,
 ) -> Result<(), ControllerError> {
@@ -95,7 +104,7 @@ async fn write_status(
 }
 
 /// Deletes what the host's controllers had made for the object before it was placed.
-async fn stop_own<K: Watched>(federation: &Federation, source: &DynamicObject) -> Result<(), ControllerError> {
+async fn delete_owned_in_host<K: Watched>(federation: &Federation, source: &DynamicObject) -> Result<(), ControllerError> {
     let owned = federation.config.informers.get::<K>().controlled_by(uid(&source.metadata));
     for object in owned.iter().filter(|object| !is_deleting(object.meta())) {
         let same = Preconditions { uid: object.meta().uid.clone(), resource_version: None };

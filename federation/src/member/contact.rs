@@ -1,4 +1,4 @@
-//! Probes one member, runs a session while it answers, and writes its condition `Ready`.
+//! Probes one member, runs a session while it responds, and writes its condition `Ready`.
 
 use std::{sync::Arc, time::Duration};
 
@@ -105,7 +105,7 @@ fn start_session(federation: &Arc<Federation>, member: &Member, client: Client) 
     Running { _loops: AbortOnDropHandle::new(loops), _informers: informers }
 }
 
-/// `generation` is that of the spec which was probed.
+/// `generation` is the generation of the spec that was probed.
 async fn report(
     federation: &Federation,
     member: &Member,

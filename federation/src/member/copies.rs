@@ -15,11 +15,11 @@ use tokio::time::{Instant, sleep, timeout};
 use trireme_controlloop::{ControllerError, Next, error::is_conflict, run_workers};
 
 use crate::{
-    cache::{Cache, News},
+    cache::{Cache, CacheEvent},
     key::{Key, Kind},
     objects::{MemberCluster, RecordedKind},
     retention::is_never_deleted,
-    state::{Federation, INITIAL_LIST_TIMEOUT, Session},
+    state::{Federation, INITIAL_LIST_TIMEOUT, Session, Wanted},
     writer::WriteError,
 };
 
@@ -33,15 +33,18 @@ const KINDS_INTERVAL: Duration = Duration::from_secs(2);
 const UNUSED_KIND_TIME: Duration = Duration::from_secs(60);
 
 pub async fn run(federation: Arc<Federation>, session: Arc<Session>) {
-    let shared = (federation.clone(), session.clone());
-    let reconcile = move |key| reconcile(shared.0.clone(), shared.1.clone(), key);
+    let reconcile = {
+        let federation = federation.clone();
+        let session = session.clone();
+        move |key| reconcile(federation.clone(), session.clone(), key)
+    };
     tokio::join!(
         follow_kinds(&federation, &session),
         run_workers(session.queue.clone(), WORKERS, session.stop.clone(), reconcile)
     );
 }
 
-/// Watches the kinds of the rules, and those of which the member may still have copies.
+/// Watches the kinds of the rules, and the kinds of which the member may still have copies.
 async fn follow_kinds(federation: &Arc<Federation>, session: &Session) {
     let mut rules = federation.rules.subscribe();
     let recorded = federation.cluster(&session.member).map(|cluster| cluster.status.kinds.clone()).unwrap_or_default();
@@ -54,8 +57,7 @@ async fn follow_kinds(federation: &Arc<Federation>, session: &Session) {
             kinds.insert(kind.clone(), served.resource.clone());
             last_used.insert(kind.clone(), Instant::now());
         }
-        let may_have_copies = |kind: &Kind| !is_never_deleted(kind) && session.cache(kind).is_none_or(|it| !it.keys().is_empty());
-        kinds.retain(|kind, _| last_used[kind].elapsed() < UNUSED_KIND_TIME || may_have_copies(kind));
+        kinds.retain(|kind, _| last_used[kind].elapsed() < UNUSED_KIND_TIME || may_have_copies(session, kind));
         // No copy is written before its kind is recorded.
         if kinds == written || record(federation, session, &kinds).await {
             written = kinds;
@@ -66,6 +68,10 @@ async fn follow_kinds(federation: &Arc<Federation>, session: &Session) {
             () = sleep(KINDS_INTERVAL) => {}
         }
     }
+}
+
+fn may_have_copies(session: &Session, kind: &Kind) -> bool {
+    !is_never_deleted(kind) && session.cache(kind).is_none_or(|it| !it.keys().is_empty())
 }
 
 async fn record(federation: &Federation, session: &Session, kinds: &BTreeMap<Kind, ApiResource>) -> bool {
@@ -92,12 +98,12 @@ fn watch(federation: &Arc<Federation>, session: &Session, resource: ApiResource)
     let queue = session.queue.clone();
     // The federation owns this cache.
     let federation = Arc::downgrade(federation);
-    Cache::start(&session.client, resource, "", own, move |news| {
+    Cache::start(&session.client, resource, "", own, move |event| {
         let Some(federation) = federation.upgrade() else { return };
         let key = |object| Key { kind: kind.clone(), object };
-        let keys: Vec<Key> = match news {
-            News::Changed(object) => vec![key(object)],
-            News::Listed(objects) => {
+        let keys: Vec<Key> = match event {
+            CacheEvent::Changed(object) => vec![key(object)],
+            CacheEvent::Listed(objects) => {
                 let plans = federation.plans.read();
                 objects.into_iter().map(key).chain(plans.keys().filter(|planned| planned.kind == kind).cloned()).collect()
             }
@@ -111,19 +117,22 @@ fn watch(federation: &Arc<Federation>, session: &Session, resource: ApiResource)
 
 async fn reconcile(federation: Arc<Federation>, session: Arc<Session>, key: Key) -> Result<Next, ControllerError> {
     let plan = federation.plan(&key);
-    let wanted = plan.as_ref().and_then(|plan| plan.copies.get(&session.member));
+    let wanted = Wanted::in_member(plan.as_deref(), &session.member);
     let Some(cache) = session.cache(&key.kind) else {
         // If the list never comes, the report must say so.
-        federation.has_news.notify_one();
-        return Ok(if wanted.is_some() { Next::After(INITIAL_LIST_TIMEOUT) } else { Next::Done });
+        federation.report_needed.notify_one();
+        return Ok(match wanted {
+            Wanted::Untouched => Next::Done,
+            Wanted::Deleted | Wanted::Copy(_) => Next::After(INITIAL_LIST_TIMEOUT),
+        });
     };
     let current = session.copy_in(&cache, &key);
     let writer = &session.copy_writer;
     let writing = async {
         match (wanted, &current) {
-            (Some(Some(wanted)), _) => writer.converge(&cache.resource, current.as_deref(), wanted).await,
-            (Some(None), Some(current)) => writer.delete(&cache.resource, &current.metadata).await,
-            _ => {
+            (Wanted::Copy(wanted), _) => writer.converge(&cache.resource, current.as_deref(), wanted).await,
+            (Wanted::Deleted, Some(current)) => writer.delete(&cache.resource, &current.metadata).await,
+            (Wanted::Deleted, None) | (Wanted::Untouched, _) => {
                 writer.forget(&key);
                 Ok(())
             }
@@ -141,7 +150,7 @@ async fn reconcile(federation: Arc<Federation>, session: Arc<Session>, key: Key)
         None => session.problems.lock().remove(&key),
     };
     if before != problem {
-        federation.has_news.notify_one();
+        federation.report_needed.notify_one();
         if let Some(problem) = problem {
             tracing::warn!(member = session.member, object = %key, problem, "failed to write a copy; retrying");
         }

@@ -26,8 +26,11 @@ type Contacts = BTreeMap<String, (Arc<MemberCluster>, AbortOnDropHandle<()>)>;
 pub fn follow(federation: Arc<Federation>) -> impl Future<Output = ()> {
     let has_changed = Arc::new(Notify::new());
     let of_clusters = has_changed.clone();
-    let meaning = |cluster: &MemberCluster| Some((cluster.spec.clone(), cluster.metadata.labels.clone()));
-    federation.clusters.on_later_change_of(meaning, move || of_clusters.notify_one());
+
+    federation.clusters.on_later_change_of(
+        |cluster| Some((cluster.spec.clone(), cluster.metadata.labels.clone())),
+        move || of_clusters.notify_one(),
+    );
     let mut contacts = Contacts::new();
     update(&federation, &mut contacts);
     async move {

@@ -27,7 +27,9 @@ pub async fn fan_out(federation: Arc<Federation>) {
     loop {
         let key = federation.services.next().await;
         federation.services.done(&key);
-        federation.sessions().iter().for_each(|session| session.import_queue.add(key.clone()));
+        for session in federation.sessions().iter() {
+            session.import_queue.add(key.clone());
+        }
     }
 }
 
@@ -50,11 +52,16 @@ pub async fn run(federation: Arc<Federation>, session: Arc<Session>) {
         loop {
             session.new_namespaces.notified().await;
             let exports = federation.sessions().into_iter().flat_map(|other| other.exports.list());
-            exports.for_each(|export| session.import_queue.add(ObjectKey::of(&*export)));
+            for export in exports {
+                session.import_queue.add(ObjectKey::of(&*export));
+            }
         }
     };
-    let shared = (federation.clone(), session.clone());
-    let reconcile = move |key| reconcile(shared.0.clone(), shared.1.clone(), key);
+    let reconcile = {
+        let federation = federation.clone();
+        let session = session.clone();
+        move |key| reconcile(federation.clone(), session.clone(), key)
+    };
     tokio::select! {
         () = run_workers(session.import_queue.clone(), WORKERS, session.stop.clone(), reconcile) => {}
         () = following_namespaces => {}

@@ -1,7 +1,7 @@
 //! From the exports of one Service to the objects that import it into a member. No I/O.
 //!
-//! A Service `clusterset-NAME` gives the import its address. Its selector finds the member's own pods, so these stay reachable without
-//! the host. An EndpointSlice for each other member has the addresses of that member's load balancer.
+//! A Service `clusterset-NAME` gives the import its address. Its selector finds the member's own pods, so these stay reachable
+//! without the host. An EndpointSlice for each other member has the addresses of that member's load balancer.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -26,7 +26,7 @@ pub struct Export {
     pub created: Option<Timestamp>,
     pub exported: ExportSpec,
     pub spec: ServiceSpec,
-    /// Those of its load balancer.
+    /// The addresses of its load balancer.
     pub addresses: Vec<IpAddr>,
     pub has_ready_pods: bool,
 }
@@ -196,8 +196,9 @@ impl<'a> Imported<'a> {
 
     fn slice(&self, export: &Export, family: &str) -> Option<Value> {
         let addresses = export.addresses.iter().filter(|address| address.is_ipv4() == (family == "IPv4"));
-        let endpoint = |address| json!({ "addresses": [address], "conditions": { "ready": export.has_ready_pods } });
-        let endpoints: Vec<Value> = addresses.map(endpoint).collect();
+        let endpoints: Vec<Value> = addresses
+            .map(|address| json!({ "addresses": [address], "conditions": { "ready": export.has_ready_pods } }))
+            .collect();
         let ports: Vec<Value> = export.ports().filter(|port| self.ports.contains(port)).map(|port| port.json()).collect();
         let service = imported_name(&self.key.name);
         let labels = json!({

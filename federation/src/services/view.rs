@@ -14,9 +14,9 @@ use crate::{
 };
 
 pub enum Offer {
-    /// The member answers, and has not listed what is needed yet.
+    /// The member responds, and has not listed what is needed yet.
     Unknown,
-    /// The member does not answer.
+    /// The member does not respond.
     Away,
     None,
     /// Has the condition `Valid`.
@@ -38,7 +38,9 @@ pub fn view<'a>(federation: &Federation, session: &'a Session) -> Option<&'a Ser
 fn watch(federation: &Federation, session: &Session) -> ServiceView {
     let informers = &session.informers;
     let view = ServiceView { namespaces: informers.get(), services: informers.get(), slices: informers.get() };
-    let (exports, everywhere, here) = (session.exports.clone(), federation.services.clone(), session.import_queue.clone());
+    let exports = session.exports.clone();
+    let everywhere = federation.services.clone();
+    let here = session.import_queue.clone();
     // For a Service or a slice, with the name of the Service that it belongs to.
     let on_change = Arc::new(move |namespace: &str, service: Option<&str>, labels: &Option<LabelMap>| {
         if let Some(imported) = label(labels, IMPORT_NAME_LABEL) {
