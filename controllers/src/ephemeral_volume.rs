@@ -24,6 +24,16 @@ use crate::context::ControllerContext;
 /// The controller's name in logs and events.
 pub const NAME: &str = "ephemeral-volume-controller";
 
+/// Why a pod does not get the claim of an ephemeral volume.
+#[derive(Debug, thiserror::Error)]
+enum ClaimError {
+    /// A claim with that name belongs to something else. Holds the message of [`check_ephemeral_owner`].
+    #[error("{0}")]
+    NotOwned(String),
+    #[error("create PVC {claim}: {}", message(.cause))]
+    Create { claim: String, cause: kube::Error },
+}
+
 struct Controller {
     client: Client,
     recorder: Recorder,
@@ -105,14 +115,15 @@ impl Controller {
         Ok(Next::Retry)
     }
 
-    async fn ensure_claim(&self, pod: &Pod, volume: &str, template: &PersistentVolumeClaimTemplate) -> Result<(), String> {
+    async fn ensure_claim(&self, pod: &Pod, volume: &str, template: &PersistentVolumeClaimTemplate) -> Result<(), ClaimError> {
         let key = PodClaim::Ephemeral(volume.to_owned()).key(namespace(&pod.metadata), name(&pod.metadata));
         if let Some(claim) = self.claims.get(&key) {
-            return check_ephemeral_owner(&claim, name(&pod.metadata), uid(&pod.metadata));
+            return check_ephemeral_owner(&claim, name(&pod.metadata), uid(&pod.metadata))
+                .map_err(|error| ClaimError::NotOwned(error.to_string()));
         }
         let claims = Api::namespaced(self.client.clone(), &key.namespace);
         match claims.create(&PostParams::default(), &claim_from(template, &key.name, pod)).await {
-            Err(error) if !is_already_exists(&error) => Err(format!("create PVC {}: {}", key.name, message(&error))),
+            Err(error) if !is_already_exists(&error) => Err(ClaimError::Create { claim: key.name, cause: error }),
             _ => Ok(()),
         }
     }

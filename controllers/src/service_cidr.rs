@@ -102,7 +102,8 @@ impl Controller {
         }
     }
 
-    /// Whether a Service has an address that only ranges in deletion cover. No such address is allocated after the deletion has begun.
+    /// Whether a Service has an address that only ranges in deletion cover. No such address is allocated after the deletion has
+    /// begun.
     async fn has_dependent_addresses(&self, range: &ServiceCIDR) -> Result<bool, ControllerError> {
         let ranges = Api::<ServiceCIDR>::all(self.client.clone()).list(&ListParams::default()).await;
         let ranges = ranges.doing(|| "listing ServiceCIDRs".to_owned())?;

@@ -44,7 +44,10 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
 }
 
 fn expiry(job: &Job) -> Option<Timestamp> {
-    let seconds = job.spec.as_ref()?.ttl_seconds_after_finished.filter(|_| !is_deleting(&job.metadata))?;
+    if is_deleting(&job.metadata) {
+        return None;
+    }
+    let seconds = job.spec.as_ref()?.ttl_seconds_after_finished?;
     Some(plus_seconds(terminal_condition(job)?.last_transition_time.as_ref()?.0, seconds.into()))
 }
 

@@ -25,7 +25,7 @@ use super::{
     demand::{Demand, Wanted},
     holders::Holders,
     node_state::NodeState,
-    plan::{Attachment, AttachmentAction, Facts, Need, next_step},
+    plan::{Attachment, AttachmentAction, AttachmentFacts, Need, next_step},
     reports::{
         MAX_PODS_IN_EVENT, Reports, SLOW_DRIVER_THRESHOLD, {self},
     },
@@ -177,7 +177,7 @@ impl Controller {
             Some(_) => Need::Now,
         };
         let is_csi = driver_and_handle(volume).is_some();
-        next_step(Facts {
+        next_step(AttachmentFacts {
             need,
             attachment: if is_csi { Attachment::of(attachment.as_deref()) } else { Attachment::NotUsed },
             is_listed: pass.state.listed.contains(volume),
@@ -191,7 +191,10 @@ impl Controller {
         let mut problems = Vec::new();
         let mut has_waiting_pods = false;
         for Observed { volume, attachment } in volumes {
-            let Some(wanted) = pass.wanted.get(volume).filter(|_| pass.state.takes_volumes) else { continue };
+            if !pass.state.takes_volumes {
+                continue;
+            }
+            let Some(wanted) = pass.wanted.get(volume) else { continue };
             let problem = match attachment.as_deref() {
                 Some(attachment) if Attachment::of(Some(attachment)) == Attachment::Attached => continue,
                 Some(attachment) => reports::driver_failure(&wanted.volume, attachment, self.clock.now()),

@@ -52,7 +52,7 @@ fn key_of(claim: &PodClaim, pod: &PodSummary) -> ObjectKey {
 /// The node on which the pod may need volumes.
 fn demanding_node(pod: &PodSummary) -> Option<&str> {
     let has_volumes = claims_of(pod).next().is_some() || !pod.inline_disks().is_empty();
-    node_of(pod).filter(|_| has_volumes && !is_finished(pod))
+    if has_volumes && !is_finished(pod) { node_of(pod) } else { None }
 }
 
 impl Index {

@@ -1,8 +1,8 @@
 //! Which nodes may have which volume.
 //!
-//! Invariant: a node holds a volume from before the first write that attaches it, until a live read shows that it is detached. So a
-//! cache that is behind can only delay a volume, and never give it to a second node. A new leader starts with the attachments and
-//! the statuses of nodes in its caches, which have all writes of earlier leaders.
+//! Invariant: a node holds a volume from before the first write that attaches it, until a live read shows that it is detached. So
+//! a cache that is behind can only delay a volume, and never give it to a second node. A new leader starts with the attachments
+//! and the statuses of nodes in its caches, which have all writes of earlier leaders.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -32,7 +32,10 @@ impl Holders {
 
     /// Another node that keeps this one from getting the volume. If there is one, [`Self::release`] will name this node.
     pub fn wait_for_rival(&mut self, node: &str, volume: &Attachable) -> Option<String> {
-        let claimants = self.by_volume.get_mut(&volume.unique_name).filter(|_| !volume.allows_many_nodes)?;
+        if volume.allows_many_nodes {
+            return None;
+        }
+        let claimants = self.by_volume.get_mut(&volume.unique_name)?;
         let rival = claimants.holding.iter().find(|holder| *holder != node)?.clone();
         claimants.waiting.insert(node.to_owned());
         Some(rival)

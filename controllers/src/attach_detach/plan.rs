@@ -36,7 +36,7 @@ impl Attachment {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Facts {
+pub struct AttachmentFacts {
     pub need: Need,
     pub attachment: Attachment,
     /// In the node's `status.volumesAttached`.
@@ -56,8 +56,8 @@ pub enum AttachmentAction {
     Release,
 }
 
-pub fn next_step(facts: Facts) -> Option<AttachmentAction> {
-    let Facts { need, attachment, is_listed, is_in_use, is_held } = facts;
+pub fn next_step(facts: AttachmentFacts) -> Option<AttachmentAction> {
+    let AttachmentFacts { need, attachment, is_listed, is_in_use, is_held } = facts;
     let has_no_attachment = matches!(attachment, Attachment::NotUsed | Attachment::Missing);
     match (need, attachment) {
         (Need::None, _) => take_away(facts),
@@ -70,7 +70,7 @@ pub fn next_step(facts: Facts) -> Option<AttachmentAction> {
     }
 }
 
-fn take_away(Facts { attachment, is_listed, is_in_use, is_held, .. }: Facts) -> Option<AttachmentAction> {
+fn take_away(AttachmentFacts { attachment, is_listed, is_in_use, is_held, .. }: AttachmentFacts) -> Option<AttachmentAction> {
     match attachment {
         // A node also reports the volumes that it only waits for. It cannot have mounted this one.
         Attachment::Pending if !is_listed => Some(AttachmentAction::Detach),
@@ -114,7 +114,7 @@ mod tests {
         ];
         for (need, attachment, flags, expected) in cases {
             let [is_listed, is_in_use, is_held] = ["listed", "used", "held"].map(|flag| flags.contains(flag));
-            let facts = Facts { need, attachment, is_listed, is_in_use, is_held };
+            let facts = AttachmentFacts { need, attachment, is_listed, is_in_use, is_held };
             assert_eq!(next_step(facts), expected, "{facts:?}");
         }
     }

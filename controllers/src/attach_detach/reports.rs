@@ -11,7 +11,7 @@ use trireme_placement::volumes::attachment::Attachable;
 
 use super::demand::Wanted;
 
-/// After this time, a driver that has not answered is reported. Kubernetes waits two minutes.
+/// After this time, a driver that has not responded is reported. Kubernetes waits two minutes.
 pub const SLOW_DRIVER_THRESHOLD: Duration = Duration::from_secs(15);
 /// A pod that waits gets its event again, which would otherwise expire.
 const EVENT_INTERVAL: Duration = Duration::from_secs(60);

@@ -1,5 +1,5 @@
-//! The pauses of loops that visit all nodes or all pods. They grow with the cluster, so that each loop takes a few percent of a core
-//! at any size. After the loss of a zone, the leader needs the rest to replace pods.
+//! The pauses of loops that visit all nodes or all pods. They grow with the cluster, so that each loop takes a few percent of a
+//! core at any size. After the loss of a zone, the leader needs the rest to replace pods.
 
 use std::time::Duration;
 

@@ -45,12 +45,10 @@ fn comparable(template: &PodTemplateSpec) -> Result<Value, serde_json::Error> {
     template_type.for_each_struct(&mut value, &mut |definition, object| {
         // An object that was stored without these defaults gets them at its next write, which must not start a rollout.
         for amounts in ["requests", "limits", "overhead"] {
-            object
-                .at_mut(amounts)
-                .and_then(Value::as_object_mut)
-                .into_iter()
-                .flatten()
-                .for_each(|(_, amount)| round_up_to_millis(amount));
+            let Some(amounts) = object.at_mut(amounts).and_then(Value::as_object_mut) else { continue };
+            for amount in amounts.values_mut() {
+                round_up_to_millis(amount);
+            }
         }
         if object.at("fileKeyRef.optional") == false {
             object.remove_at("fileKeyRef.optional");

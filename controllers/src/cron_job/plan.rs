@@ -54,6 +54,30 @@ pub struct Run {
     pub replaces: Vec<Arc<Job>>,
 }
 
+/// Why no Job can start. The CronJob gets it as a warning.
+#[derive(Debug, thiserror::Error)]
+enum ScheduleError {
+    #[error("invalid timeZone: {0:?}")]
+    UnknownTimeZone(String),
+    #[error("unparseable schedule: {schedule:?} : {parser_message}")]
+    Unparseable { schedule: String, parser_message: String },
+    #[error("invalid schedule: {schedule} : it matches no date")]
+    NeverMatches { schedule: String },
+    #[error("Missed scheduled time to start a job: {}", .0.strftime("%a, %d %b %Y %T %z"))]
+    MissedDeadline(Timestamp),
+}
+
+impl ScheduleError {
+    fn event_reason(&self) -> &'static str {
+        match self {
+            Self::UnknownTimeZone(_) => "UnknownTimeZone",
+            Self::Unparseable { .. } => "UnparseableSchedule",
+            Self::NeverMatches { .. } => "InvalidSchedule",
+            Self::MissedDeadline(_) => "MissSchedule",
+        }
+    }
+}
+
 pub fn plan(observed: &Observed) -> Plan {
     let Observed { cron: cron @ CronJob { spec, .. }, jobs, .. } = observed;
     let mut plan = Plan { status: cron.status.clone().unwrap_or_default(), ..Plan::default() };
@@ -70,7 +94,7 @@ pub fn plan(observed: &Observed) -> Plan {
     match plan.due_time(observed) {
         Ok(Some(time)) => plan.start(cron, &time, active),
         Ok(None) => {}
-        Err((reason, message)) => plan.events.push((Warning, reason, message)),
+        Err(error) => plan.events.push((Warning, error.event_reason(), error.to_string())),
     }
     plan
 }
@@ -112,21 +136,18 @@ impl Plan {
         self.status.active = (!active.is_empty()).then(|| active.iter().map(|job| job.object_ref(&())).collect());
     }
 
-    /// The latest time that has no Job yet, or the warning why no Job can start.
-    fn due_time(&mut self, observed: &Observed) -> Result<Option<Zoned>, (&'static str, String)> {
+    /// The latest time that has no Job yet.
+    fn due_time(&mut self, observed: &Observed) -> Result<Option<Zoned>, ScheduleError> {
         let Observed { cron: cron @ CronJob { spec, .. }, rescheduled, now, .. } = *observed;
         let last = self.status.last_schedule_time.as_ref().or(cron.metadata.creation_timestamp.as_ref()).map_or(now, |it| it.0);
         let table = timetable(spec, last)?;
-        let never = || ("InvalidSchedule", format!("invalid schedule: {} : it matches no date", spec.schedule));
-        self.wake_at = Some(table.next(now).ok_or_else(never)?);
+        let next = table.next(now).ok_or_else(|| ScheduleError::NeverMatches { schedule: spec.schedule.clone() })?;
+        self.wake_at = Some(next);
         let after = last.max(rescheduled.unwrap_or(last));
         let Some(time) = table.latest(after, now) else { return Ok(None) };
         let oldest = spec.starting_deadline_seconds.map_or(after, |seconds| plus_seconds(now, seconds.saturating_neg()));
         if time.as_second() < oldest.as_second() {
-            return Err((
-                "MissSchedule",
-                format!("Missed scheduled time to start a job: {}", time.strftime("%a, %d %b %Y %T %z")),
-            ));
+            return Err(ScheduleError::MissedDeadline(time));
         }
         let missed = std::iter::successors(table.next(after.max(oldest)), |time| table.next(*time));
         if missed.take_while(|time| *time <= now).nth(MISSED_TIMES_BEFORE_WARNING).is_some() {
@@ -155,13 +176,14 @@ impl Plan {
 }
 
 /// Without `timeZone` it is UTC, so that it does not matter which master leads.
-fn timetable(spec: &CronJobSpec, origin: Timestamp) -> Result<Timetable, (&'static str, String)> {
+fn timetable(spec: &CronJobSpec, origin: Timestamp) -> Result<Timetable, ScheduleError> {
     let zone = match &spec.time_zone {
-        Some(name) => schedule::time_zone(name).ok_or_else(|| ("UnknownTimeZone", format!("invalid timeZone: {name:?}")))?,
+        Some(name) => schedule::time_zone(name).ok_or_else(|| ScheduleError::UnknownTimeZone(name.clone()))?,
         None => TimeZone::UTC,
     };
-    let unparseable = |why| ("UnparseableSchedule", format!("unparseable schedule: {:?} : {why}", spec.schedule));
-    Ok(Timetable { schedule: schedule::parse(&spec.schedule).map_err(unparseable)?, zone, origin })
+    let schedule = schedule::parse(&spec.schedule)
+        .map_err(|why| ScheduleError::Unparseable { schedule: spec.schedule.clone(), parser_message: why.to_string() })?;
+    Ok(Timetable { schedule, zone, origin })
 }
 
 fn job_name(cron: &CronJob, time: Timestamp) -> String {

@@ -1,4 +1,5 @@
-//! Slows down the replacement of pods that end. A node that rejects a pod would otherwise get new ones as fast as it can reject them.
+//! Slows down the replacement of pods that end. A node that rejects a pod would otherwise get new ones as fast as it can reject
+//! them.
 
 use std::{collections::HashMap, time::Duration};
 

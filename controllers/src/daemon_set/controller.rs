@@ -34,7 +34,7 @@ use crate::{
     common::{placed::FollowPlacements, pod_status},
     context::ControllerContext,
     pod_control::{
-        BURST_PODS, PodControl, PodOwner, next_availability,
+        BURST_PODS, PodControl, PodOwner, PodWriteError, next_availability,
         revision_history::{History, REVISION_LABEL, RevisionOwner, revision_of},
     },
 };
@@ -174,11 +174,11 @@ impl Controller {
             let in_use = pods.iter().map(|pod| revision_of(pod)).collect();
             self.history.prune(set, &revisions, &in_use).await?;
         }
-        applied.map_err(ControllerError::NotReady)?;
+        applied?;
         Ok(next_availability(&pods, spec.min_ready_seconds.unwrap_or(0), observed.now).map_or(Next::Done, Next::After))
     }
 
-    async fn apply(&self, set: &DaemonSet, observed: &Observed<'_>, back_off: &mut BackOff) -> Result<(), String> {
+    async fn apply(&self, set: &DaemonSet, observed: &Observed<'_>, back_off: &mut BackOff) -> Result<(), PodWriteError> {
         let Plan { create, mut delete, finished } = plan(observed);
         back_off.expire(observed.now);
         delete

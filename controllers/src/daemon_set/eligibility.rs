@@ -35,19 +35,20 @@ impl NodeRules {
     pub fn check(&self, node: &Node) -> Eligibility {
         let name = name(&node.metadata);
         let is_selected = self.node_name.as_ref().is_none_or(|only| only == name) && self.affinity.matches(name, node.labels());
-        let has_untolerated = |effect| {
-            taints(node)
-                .iter()
-                .filter_map(Taint::new)
-                .any(|taint| taint.effect == effect && !taint.is_tolerated_by(&self.tolerations))
-        };
-        if !is_selected || has_untolerated(TaintEffect::NoExecute) {
+        if !is_selected || self.has_untolerated_taint(node, TaintEffect::NoExecute) {
             Eligibility::Unwanted
-        } else if has_untolerated(TaintEffect::NoSchedule) {
+        } else if self.has_untolerated_taint(node, TaintEffect::NoSchedule) {
             Eligibility::KeepOnly
         } else {
             Eligibility::Wanted
         }
+    }
+
+    fn has_untolerated_taint(&self, node: &Node, effect: TaintEffect) -> bool {
+        taints(node)
+            .iter()
+            .filter_map(Taint::new)
+            .any(|taint| taint.effect == effect && !taint.is_tolerated_by(&self.tolerations))
     }
 }
 

@@ -123,7 +123,7 @@ impl Plan {
                 }
                 (old, None) if node.eligibility == Eligibility::KeepOnly && is_served => without_successor.extend(old.cloned()),
                 (old, None) if node.eligibility == Eligibility::KeepOnly => self.delete.extend(old.cloned()),
-                // The new pod has failed, and the node keeps its turn during the back-off.
+                // The new pod has failed, and the node still counts as being updated during the back-off.
                 (old, None) if node.pods.iter().any(|pod| pod_status::is_finished(pod)) => surging += usize::from(old.is_some()),
                 (_, None) if is_served => waiting.push(node.name),
                 (_, None) => self.create.push(node.name.to_owned()),

@@ -48,7 +48,8 @@ impl<'a> TemplateLabels<'a> {
 /// The tolerations of the template and those that every daemon has. The latter lose their time limit.
 pub fn tolerations(spec: &PodSpec) -> Vec<Toleration> {
     let mut all = spec.tolerations.clone().unwrap_or_default();
-    for (key, effect) in TOLERATED.into_iter().chain((spec.host_network == Some(true)).then_some(TOLERATED_WITH_HOST_NETWORK)) {
+    let with_host_network = if spec.host_network == Some(true) { Some(TOLERATED_WITH_HOST_NETWORK) } else { None };
+    for (key, effect) in TOLERATED.into_iter().chain(with_host_network) {
         let added = Toleration {
             key: Some(key.into()),
             operator: Some("Exists".into()),

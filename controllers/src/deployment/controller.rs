@@ -244,9 +244,10 @@ impl Controller {
             return Ok(());
         }
         current.status = Some(status);
-        let doing = || format!("writing the status of deployment {deployment_name}");
         // The server stores the annotation together with the status.
-        writes::replace_status(&self.client, &current).await.doing(doing)
+        writes::replace_status(&self.client, &current)
+            .await
+            .doing(|| format!("writing the status of deployment {deployment_name}"))
     }
 }
 
@@ -255,7 +256,7 @@ fn was_created_for(set: &ReplicaSet, deployment: &Deployment) -> bool {
     let template = set.spec.as_ref().and_then(|spec| spec.template.as_ref());
     let wanted = deployment.spec.as_ref().map(|spec| &spec.template);
     controller_of(&set.metadata).is_some_and(|owner| owner.uid == uid(&deployment.metadata))
-        && template.zip(wanted).is_some_and(|(template, wanted)| same_template(template, wanted))
+        && matches!((template, wanted), (Some(template), Some(wanted)) if same_template(template, wanted))
 }
 
 fn set_create_error(status: &mut k8s_openapi::api::apps::v1::DeploymentStatus, text: &str, now: jiff::Timestamp) {

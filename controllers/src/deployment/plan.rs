@@ -42,8 +42,8 @@ pub struct Observed<'a> {
     pub deployment: &'a Deployment,
     /// The ReplicaSets that it owns, after adoption.
     pub replica_sets: Vec<Arc<ReplicaSet>>,
-    /// The pods of these ReplicaSets, also those that are being deleted. A rolling update needs only those of sets that are not
-    /// fully available.
+    /// The pods of these ReplicaSets, including the pods that are being deleted. A rolling update needs only the pods of sets
+    /// that are not fully available.
     pub pods: Vec<Arc<PodSummary>>,
     pub now: Timestamp,
 }
@@ -120,7 +120,7 @@ impl<'a> Planner<'a> {
         // After adoption two ReplicaSets can have the same template. The oldest one is current.
         let position = all.iter().position(|set| {
             let of_set = set.spec.as_ref().and_then(|spec| spec.template.as_ref());
-            of_set.zip(template).is_some_and(|(of_set, template)| same_template(of_set, template))
+            matches!((of_set, template), (Some(of_set), Some(template)) if same_template(of_set, template))
         });
         let new = position.map(|position| PlannedReplicaSet::observed(all.remove(position)));
         let sets = ReplicaSets { new, old: all.into_iter().map(PlannedReplicaSet::observed).collect() };
@@ -236,13 +236,8 @@ impl<'a> Planner<'a> {
             self.sets.old.iter().filter(|set| !is_deleting(&set.set.metadata)).collect();
         candidates.sort_by_key(|set| Reverse(revision(&set.set)));
         let surplus = candidates.into_iter().skip(limit);
-        let idle = |set: &&PlannedReplicaSet| {
-            let observed = set.set.status.as_ref().and_then(|status| status.observed_generation).unwrap_or(0);
-            set.actual() == 0 && set.replicas() == 0 && set.set.metadata.generation.unwrap_or(0) <= observed
-        };
-        self.delete = surplus.filter(idle).filter_map(|set| set.observed.clone()).collect();
-        let kept = |set: &PlannedReplicaSet| !self.delete.iter().any(|gone| gone.metadata.uid == set.set.metadata.uid);
-        self.sets.old.retain(kept);
+        self.delete = surplus.filter(|set| is_idle(set)).filter_map(|set| set.observed.clone()).collect();
+        self.sets.old.retain(|set| !self.delete.iter().any(|gone| gone.metadata.uid == set.set.metadata.uid));
     }
 
     fn finish_counts(self) -> Plan {
@@ -272,6 +267,12 @@ impl<'a> Planner<'a> {
             requeue_after,
         }
     }
+}
+
+/// Whether the ReplicaSet has no pods and wants none, and its controller has seen its latest spec.
+fn is_idle(set: &PlannedReplicaSet) -> bool {
+    let observed = set.set.status.as_ref().and_then(|status| status.observed_generation).unwrap_or(0);
+    set.actual() == 0 && set.replicas() == 0 && set.set.metadata.generation.unwrap_or(0) <= observed
 }
 
 /// The ReplicaSet for the Deployment's template. Its name, labels and selector contain the template's hash.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::apps::v1::{Deployment, DeploymentCondition, DeploymentStatus};
+use k8s_openapi::api::apps::v1::{Deployment, DeploymentCondition, DeploymentStatus, ReplicaSetCondition};
 use trireme_controlloop::meta::name;
 
 use super::{
@@ -60,12 +60,14 @@ pub fn is_complete(deployment: &Deployment, status: &DeploymentStatus) -> bool {
 
 /// Whether there are more new pods, fewer old ones, more ready or more available ones than before.
 fn has_progressed(before: &DeploymentStatus, after: &DeploymentStatus) -> bool {
-    let count = |count: Option<i32>| count.unwrap_or(0);
-    let old = |status: &DeploymentStatus| count(status.replicas) - count(status.updated_replicas);
-    count(after.updated_replicas) > count(before.updated_replicas)
-        || old(after) < old(before)
-        || count(after.ready_replicas) > count(before.ready_replicas)
-        || count(after.available_replicas) > count(before.available_replicas)
+    after.updated_replicas.unwrap_or(0) > before.updated_replicas.unwrap_or(0)
+        || old_replicas(after) < old_replicas(before)
+        || after.ready_replicas.unwrap_or(0) > before.ready_replicas.unwrap_or(0)
+        || after.available_replicas.unwrap_or(0) > before.available_replicas.unwrap_or(0)
+}
+
+fn old_replicas(status: &DeploymentStatus) -> i32 {
+    status.replicas.unwrap_or(0) - status.updated_replicas.unwrap_or(0)
 }
 
 /// Whether the last reported progress is older than the deadline.
@@ -135,11 +137,7 @@ fn update_progressing_condition(
 
 /// The `ReplicaFailure` condition of the new ReplicaSet, or of the first old one that has it.
 fn replica_failure(sets: &ReplicaSets) -> Option<DeploymentCondition> {
-    let failure = |set: &PlannedReplicaSet| {
-        let conditions = set.set.status.as_ref()?.conditions.as_ref()?;
-        conditions.iter().find(|condition| condition.type_ == REPLICA_FAILURE).cloned()
-    };
-    let found = sets.new.as_ref().and_then(failure).or_else(|| sets.old.iter().find_map(failure))?;
+    let found = sets.new.as_ref().and_then(failure_condition).or_else(|| sets.old.iter().find_map(failure_condition))?;
     Some(DeploymentCondition {
         type_: REPLICA_FAILURE.into(),
         status: found.status,
@@ -148,6 +146,11 @@ fn replica_failure(sets: &ReplicaSets) -> Option<DeploymentCondition> {
         last_update_time: found.last_transition_time.clone(),
         last_transition_time: found.last_transition_time,
     })
+}
+
+fn failure_condition(set: &PlannedReplicaSet) -> Option<ReplicaSetCondition> {
+    let conditions = set.set.status.as_ref()?.conditions.as_ref()?;
+    conditions.iter().find(|condition| condition.type_ == REPLICA_FAILURE).cloned()
 }
 
 /// When to reconcile again, because the deadline passes then without any other event.

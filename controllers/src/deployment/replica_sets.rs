@@ -114,6 +114,7 @@ pub fn sum(counts: impl Iterator<Item = i32>) -> i32 {
 
 /// Oldest first; by name among equals.
 pub fn by_age(left: &ReplicaSet, right: &ReplicaSet) -> Ordering {
-    let age = |set: &ReplicaSet| set.metadata.creation_timestamp.as_ref().map(|time| time.0);
-    age(left).cmp(&age(right)).then_with(|| name(&left.metadata).cmp(name(&right.metadata)))
+    let left_created = left.metadata.creation_timestamp.as_ref().map(|time| time.0);
+    let right_created = right.metadata.creation_timestamp.as_ref().map(|time| time.0);
+    left_created.cmp(&right_created).then_with(|| name(&left.metadata).cmp(name(&right.metadata)))
 }

@@ -145,7 +145,10 @@ impl Controller {
     /// A claim is reserved before its pod has a node.
     fn pod_changed(&self, change: &Change<PodSummary>) {
         let pod = change.object();
-        let Some(claims) = pod.resource_claims().filter(|_| node_of(pod).is_some()) else { return };
+        if node_of(pod).is_none() {
+            return;
+        }
+        let Some(claims) = pod.resource_claims() else { return };
         if !matches!(change, Change::Updated { old, .. } if node_of(old).is_some() && is_active(old) == is_active(pod)) {
             for claim in claims.names().filter_map(ClaimName::name) {
                 self.queue.add(Key::Claim(ObjectKey::new(namespace(&pod.metadata), claim)));
@@ -189,8 +192,10 @@ impl Controller {
 
     fn eviction_by_slices(&self, claim: &ResourceClaim) -> Option<Timestamp> {
         let pools = self.pools.lock();
-        let earliest = |device| pools.taints_of(device).iter().filter_map(|taint| eviction_time(device, taint)).min();
-        devices_of(claim).iter().filter_map(earliest).min()
+        devices_of(claim)
+            .iter()
+            .filter_map(|device| pools.taints_of(device).iter().filter_map(|taint| eviction_time(device, taint)).min())
+            .min()
     }
 
     async fn reconcile_claim(&self, key: &ObjectKey) -> Result<Next, ControllerError> {
@@ -234,10 +239,13 @@ impl Controller {
 
     fn progress_of(&self, rule: &DeviceTaintRule) -> Progress {
         let mut progress = Progress::default();
-        for slice in self.pools.lock().slices().filter(|_| rule.spec.taint.effect == rules::DRY_RUN) {
-            let devices = slice.spec.devices.iter().flatten();
-            progress.published_devices +=
-                devices.filter(|device| rules::selects(rule, &slice.spec.driver, &slice.spec.pool.name, &device.name)).count();
+        if rule.spec.taint.effect == rules::DRY_RUN {
+            for slice in self.pools.lock().slices() {
+                let devices = slice.spec.devices.iter().flatten();
+                progress.published_devices += devices
+                    .filter(|device| rules::selects(rule, &slice.spec.driver, &slice.spec.pool.name, &device.name))
+                    .count();
+            }
         }
         let mut pods = HashSet::new();
         for claim in self.claims.list() {

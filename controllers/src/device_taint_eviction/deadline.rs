@@ -13,8 +13,8 @@ pub fn devices_of(claim: &ResourceClaim) -> &[DeviceRequestAllocationResult] {
     allocation.and_then(|allocation| allocation.devices.as_ref()?.results.as_deref()).unwrap_or_default()
 }
 
-/// `None` if the NoExecute taint is tolerated without a limit. As in Kubernetes, only tolerations that name this effect count, and
-/// of several with a limit the shortest.
+/// `None` if the NoExecute taint is tolerated without a limit. As in Kubernetes, only tolerations that name this effect count,
+/// and of several with a limit the shortest.
 pub fn eviction_time(device: &DeviceRequestAllocationResult, taint: &DeviceTaint) -> Option<Timestamp> {
     let tolerations = device.tolerations.iter().flatten().filter(|it| it.effect.as_deref() == Some(NO_EXECUTE));
     let limits: Option<Vec<i64>> = tolerations.filter(|it| tolerates(it, taint)).map(|it| it.toleration_seconds).collect();

@@ -40,9 +40,14 @@ pub async fn are_switched_on(client: &Client) -> Result<bool, ControllerError> {
 
 /// A rule without a selector selects nothing.
 pub fn selects(rule: &DeviceTaintRule, driver: &str, pool: &str, device: &str) -> bool {
-    let allows = |wanted: &Option<String>, actual: &str| wanted.as_deref().is_none_or(|wanted| wanted == actual);
     let selector = rule.spec.device_selector.as_ref();
-    selector.is_some_and(|it| allows(&it.driver, driver) && allows(&it.pool, pool) && allows(&it.device, device))
+    selector
+        .is_some_and(|it| field_matches(&it.driver, driver) && field_matches(&it.pool, pool) && field_matches(&it.device, device))
+}
+
+/// A field that the selector leaves out matches every value.
+fn field_matches(wanted: &Option<String>, actual: &str) -> bool {
+    wanted.as_deref().is_none_or(|wanted| wanted == actual)
 }
 
 /// The taint that the rule gives the device, as if it had the effect NoExecute.

@@ -82,7 +82,9 @@ impl Controller {
             let message = "The pod matches multiple PodDisruptionBudgets, so it cannot be evicted";
             self.recorder.event(&**change.object(), EventKind::Warning, "MultiplePodDisruptionBudgets", message);
         }
-        affected.into_iter().for_each(|(budget, _)| self.queue.add(budget));
+        for (budget, _) in affected {
+            self.queue.add(budget);
+        }
     }
 
     /// An owner that is scaled up changes its budget even if it cannot create the pods. Any one of its pods leads to that budget.
@@ -94,7 +96,9 @@ impl Controller {
         let sets = self.owners.replica_sets.controlled_by(uid(new.meta()));
         for owner in sets.iter().map(|set| &set.metadata).chain([new.meta()]) {
             if let Some(pod) = self.pods.controlled_by(uid(owner)).first() {
-                self.covered.budgets_of(&ObjectKey::of(&**pod)).into_iter().for_each(|budget| self.queue.add(budget));
+                for budget in self.covered.budgets_of(&ObjectKey::of(&**pod)) {
+                    self.queue.add(budget);
+                }
             }
         }
     }
@@ -132,7 +136,7 @@ impl Controller {
             Err(why) => {
                 let message = format!("Failed to calculate the number of expected pods: {why}");
                 self.recorder.event(budget, EventKind::Warning, "CalculateExpectedPodCountFailed", message);
-                status::failed(budget, &why, self.clock.now())
+                status::failed(budget, &why.to_string(), self.clock.now())
             }
         }
     }

@@ -41,12 +41,23 @@ pub struct Expected {
     pub needs_polling: bool,
 }
 
+/// Why the number of expected pods is unknown. The text appears in the budget's condition.
+#[derive(Debug, thiserror::Error)]
+pub enum OwnerError {
+    #[error("found no controllers for pod {pod:?}")]
+    NotFound { pod: String },
+    #[error("{plural}.{group} does not implement the scale subresource")]
+    NotScalable { plural: String, group: String },
+    #[error("{}", message(.0))]
+    Api(kube::Error),
+}
+
 /// The UID and the replicas of an owner.
 type OwnerScale = (String, i32);
 
 impl Owners {
-    /// Pods without an owner add nothing. Fails with the message for the budget's condition.
-    pub async fn expected(&self, pods: &[Arc<PodSummary>]) -> Result<Expected, String> {
+    /// Pods without an owner add nothing.
+    pub async fn expected(&self, pods: &[Arc<PodSummary>]) -> Result<Expected, OwnerError> {
         let mut seen = HashSet::new();
         let mut scales = HashMap::new();
         let mut needs_polling = false;
@@ -57,7 +68,10 @@ impl Owners {
                 needs_polling = true;
                 scale = self.read_scale(namespace(&pod.metadata), owner).await?;
             }
-            scales.extend([scale.ok_or_else(|| format!("found no controllers for pod {:?}", name(&pod.metadata)))?]);
+            let Some((owner_uid, replicas)) = scale else {
+                return Err(OwnerError::NotFound { pod: name(&pod.metadata).to_owned() });
+            };
+            scales.insert(owner_uid, replicas);
         }
         Ok(Expected { pods: scales.into_values().fold(0, i32::saturating_add), needs_polling })
     }
@@ -80,7 +94,7 @@ impl Owners {
         Some((owner.uid.clone(), replicas.unwrap_or(1)))
     }
 
-    async fn read_scale(&self, namespace: &str, owner: &OwnerReference) -> Result<Option<OwnerScale>, String> {
+    async fn read_scale(&self, namespace: &str, owner: &OwnerReference) -> Result<Option<OwnerScale>, OwnerError> {
         let (group, version) = split_api_version(&owner.api_version);
         // They become parts of a path, and nothing has checked them.
         if [group, version, &owner.name].iter().any(|part| !part.is_empty() && !is_dns1123_subdomain(part).is_empty()) {
@@ -90,15 +104,15 @@ impl Owners {
             "" => self.client.list_core_api_resources(version).await,
             _ => self.client.list_api_group_resources(&owner.api_version).await,
         };
-        let resources = list.map_err(|failure| message(&failure))?.resources;
+        let resources = list.map_err(OwnerError::Api)?.resources;
         let Some(found) = resources.iter().find(|it| it.kind == owner.kind && !it.name.contains('/')) else { return Ok(None) };
         let resource = ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(group, version, &owner.kind), &found.name);
         match Api::<DynamicObject>::namespaced_with(self.client.clone(), namespace, &resource).get_scale(&owner.name).await {
             Ok(scale) if uid(&scale.metadata) != owner.uid => Ok(None),
             Ok(scale) => Ok(Some((owner.uid.clone(), scale.spec.and_then(|spec| spec.replicas).unwrap_or(0).max(0)))),
-            Err(failure) if !is_not_found(&failure) => Err(message(&failure)),
+            Err(failure) if !is_not_found(&failure) => Err(OwnerError::Api(failure)),
             Err(_) if resources.iter().any(|it| it.name.strip_suffix("/scale") == Some(&found.name)) => Ok(None),
-            Err(_) => Err(format!("{}.{group} does not implement the scale subresource", found.name)),
+            Err(_) => Err(OwnerError::NotScalable { plural: found.name.clone(), group: group.to_owned() }),
         }
     }
 }

@@ -48,13 +48,12 @@ pub fn count(budget: &DisruptionBudget, pods: &[Arc<PodSummary>], replicas: i32,
         (None, Some(percent)) => (replicas, scaled(percent, replicas, Rounding::Up)),
         (None, None) => (0, 0),
     };
-    let timeout = |evicted: &Time| plus_seconds(evicted.0, DELETION_TIMEOUT_SECONDS);
     let mut healthy = 0;
     let mut disrupted = BTreeMap::new();
     let mut not_deleted = Vec::new();
     for pod in pods.iter().filter(|pod| !is_deleting(&pod.metadata)) {
         match budget.status.disrupted_pods.as_ref().and_then(|pods| pods.get_key_value(name(&pod.metadata))) {
-            Some((name, evicted)) if timeout(evicted) > now => _ = disrupted.insert(name.clone(), evicted.clone()),
+            Some((name, evicted)) if deletion_deadline(evicted) > now => _ = disrupted.insert(name.clone(), evicted.clone()),
             entry => {
                 healthy += i32::from(is_ready(pod) && !is_lost(pod));
                 not_deleted.extend(entry.map(|_| pod.clone()));
@@ -62,7 +61,7 @@ pub fn count(budget: &DisruptionBudget, pods: &[Arc<PodSummary>], replicas: i32,
         }
     }
     let allowed = if expected > 0 { i32::saturating_sub(healthy, desired).max(0) } else { 0 };
-    let wake_at = disrupted.values().map(timeout).min();
+    let wake_at = disrupted.values().map(deletion_deadline).min();
     let mut status = PodDisruptionBudgetStatus {
         conditions: budget.status.conditions.clone(),
         current_healthy: Some(healthy),
@@ -74,6 +73,10 @@ pub fn count(budget: &DisruptionBudget, pods: &[Arc<PodSummary>], replicas: i32,
     };
     set_condition(&mut status, if allowed > 0 { ["True", "SufficientPods", ""] } else { ["False", "InsufficientPods", ""] }, now);
     Plan { status, not_deleted, wake_at }
+}
+
+fn deletion_deadline(evicted: &Time) -> Timestamp {
+    plus_seconds(evicted.0, DELETION_TIMEOUT_SECONDS)
 }
 
 /// A budget that cannot be counted allows nothing.

@@ -95,7 +95,8 @@ fn register_handlers(controller: &Arc<Controller>) {
     controller.services.on_change(move |change| queue.add(ObjectKey::of(&**change.object())));
     let follower = Arc::downgrade(controller);
     controller.slices.on_change(move |change| {
-        let Some((controller, service)) = follower.upgrade().zip(service_of(change.object())) else { return };
+        let Some(controller) = follower.upgrade() else { return };
+        let Some(service) = service_of(change.object()) else { return };
         match controller.writer.classify(&service, change) {
             SliceChange::Own => {}
             SliceChange::Awaited => controller.queue.add(service),
@@ -123,7 +124,10 @@ fn register_handlers(controller: &Arc<Controller>) {
 /// The Service of a slice that this controller manages.
 fn service_of(slice: &EndpointSlice) -> Option<ObjectKey> {
     let labels = slice.metadata.labels.as_ref()?;
-    let service = labels.get(SERVICE_NAME).filter(|_| labels.get(MANAGED_BY).is_some_and(|manager| manager == MANAGER))?;
+    if labels.get(MANAGED_BY)? != MANAGER {
+        return None;
+    }
+    let service = labels.get(SERVICE_NAME)?;
     Some(ObjectKey::new(namespace(&slice.metadata), service.clone()))
 }
 

@@ -47,15 +47,18 @@ fn identity(endpoint: &Endpoint) -> Identity {
 }
 
 fn group_of(slice: &EndpointSlice) -> Option<SliceGroup> {
-    let port = |port: &EndpointPort| TargetPort {
+    let mut ports: Vec<TargetPort> = slice.ports.iter().flatten().map(to_target_port).collect();
+    ports.sort();
+    Some(SliceGroup { family: IpFamily::from_name(&slice.address_type)?, ports })
+}
+
+fn to_target_port(port: &EndpointPort) -> TargetPort {
+    TargetPort {
         name: port.name.clone().filter(|name| !name.is_empty()),
         protocol: port.protocol.clone().unwrap_or_else(|| "TCP".to_owned()),
         port: port.port.unwrap_or_default(),
         app_protocol: port.app_protocol.clone(),
-    };
-    let mut ports: Vec<TargetPort> = slice.ports.iter().flatten().map(port).collect();
-    ports.sort();
-    Some(SliceGroup { family: IpFamily::from_name(&slice.address_type)?, ports })
+    }
 }
 
 /// Plans the writes that turn the existing slices into the desired ones. An endpoint stays in its slice.
@@ -115,8 +118,8 @@ impl GroupPlanner<'_> {
         }
         while !new_endpoints.is_empty() {
             let amount = new_endpoints.len().min(max_endpoints);
-            let fits = |planned: &&mut PlannedSlice| planned.endpoints.len() + amount <= max_endpoints;
-            match planned_slices.iter_mut().filter(fits).max_by_key(|planned| planned.endpoints.len()) {
+            let with_room = planned_slices.iter_mut().filter(|planned| planned.endpoints.len() + amount <= max_endpoints);
+            match with_room.max_by_key(|planned| planned.endpoints.len()) {
                 Some(planned) => planned.endpoints.extend(new_endpoints.drain(..amount)),
                 None => planned_slices.push(PlannedSlice { slice: None, endpoints: new_endpoints.drain(..amount).collect() }),
             }
@@ -154,21 +157,24 @@ impl GroupPlanner<'_> {
     }
 
     fn new_slice(&self, endpoints: Vec<Endpoint>) -> EndpointSlice {
-        let port = |port: &TargetPort| EndpointPort {
-            // In a slice, a port without a name has an empty name.
-            name: Some(port.name.clone().unwrap_or_default()),
-            port: Some(port.port),
-            protocol: Some(port.protocol.clone()),
-            app_protocol: port.app_protocol.clone(),
-        };
         let mut metadata = self.template.metadata.clone();
         set_trigger(&mut metadata, self.trigger);
         EndpointSlice {
             metadata,
             address_type: self.group.family.name().to_owned(),
             endpoints: Some(endpoints),
-            ports: Some(self.group.ports.iter().map(port).collect()),
+            ports: Some(self.group.ports.iter().map(to_endpoint_port).collect()),
         }
+    }
+}
+
+fn to_endpoint_port(port: &TargetPort) -> EndpointPort {
+    EndpointPort {
+        // In a slice, a port without a name has an empty name.
+        name: Some(port.name.clone().unwrap_or_default()),
+        port: Some(port.port),
+        protocol: Some(port.protocol.clone()),
+        app_protocol: port.app_protocol.clone(),
     }
 }
 

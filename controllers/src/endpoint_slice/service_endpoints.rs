@@ -46,7 +46,7 @@ fn desired_in(
     locate: impl Fn(&str) -> Option<NodeLocation>,
 ) -> Desired {
     let mut desired = Desired::new();
-    let preference = Preference::of(service).filter(|_| !zone_hints::is_wanted(service));
+    let preference = if zone_hints::is_wanted(service) { None } else { Preference::of(service) };
     for pod in pods {
         let Some(ip) = address(pod, family, Terminating::Included).map(|ip| ip.to_string()) else { continue };
         let location = node_of(pod).and_then(&locate);
@@ -67,7 +67,9 @@ fn desired_in(
             zone: location.and_then(|location| location.zone),
             ..Endpoint::default()
         };
-        endpoint.hints = preference.filter(|_| ready).and_then(|preference| preference.hints(&endpoint));
+        if ready && let Some(preference) = preference {
+            endpoint.hints = preference.hints(&endpoint);
+        }
         let identity = (ip, uid(&pod.metadata).to_owned());
         desired.entry(SliceGroup { family, ports }).or_default().insert(identity, endpoint);
     }

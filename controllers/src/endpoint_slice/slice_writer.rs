@@ -78,7 +78,8 @@ impl SliceWriter {
         is_current
     }
 
-    /// Compares a change in the cache with what was written for the Service. A write may reach the cache before its response comes.
+    /// Compares a change in the cache with what was written for the Service. A write may reach the cache before its response
+    /// comes.
     pub fn classify(&self, service: &ObjectKey, change: &Change<EndpointSlice>) -> SliceChange {
         let by_service = self.by_service.lock();
         let Some(writes) = by_service.get(service) else { return SliceChange::Foreign };
@@ -103,8 +104,11 @@ impl SliceWriter {
 
     fn expect_state(&self, service: &ObjectKey, slice: &str, expected: ExpectedState) {
         let mut by_service = self.by_service.lock();
-        let new = || Outstanding { since: Instant::now(), slices: HashMap::new(), is_awaited: false };
-        let writes = by_service.entry(service.clone()).or_insert_with(new);
+        let writes = by_service.entry(service.clone()).or_insert_with(|| Outstanding {
+            since: Instant::now(),
+            slices: HashMap::new(),
+            is_awaited: false,
+        });
         writes.slices.insert(slice.to_owned(), expected);
     }
 

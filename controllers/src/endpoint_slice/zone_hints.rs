@@ -1,5 +1,5 @@
 //! Topology-aware routing by annotation (KEP-2433): each zone gets a part of a Service's endpoints that matches its part of the
-//! cluster's processors. No I/O.
+//! cluster's CPUs. No I/O.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -45,7 +45,7 @@ pub fn zone(node: &Node) -> Option<String> {
     node.metadata.labels.as_ref()?.get("topology.kubernetes.io/zone").cloned()
 }
 
-/// The thousandths of processors on which clients may run. `None` for a node that does not count.
+/// The CPU, in millicores, on which clients may run. `None` for a node that does not count.
 pub fn client_cpu_millis(node: &Node) -> Option<i64> {
     let is_master = node.metadata.labels.iter().any(|labels| MASTER_LABELS.iter().any(|label| labels.contains_key(*label)));
     if is_master || !is_ready(node) {
@@ -55,7 +55,7 @@ pub fn client_cpu_millis(node: &Node) -> Option<i64> {
     Some(text.and_then(|text| Quantity::parse(&text.0).ok()).map_or(0, Quantity::millis))
 }
 
-/// Each zone's part of the processors, from 0 to 1.
+/// Each zone's share of the CPUs, from 0 to 1.
 pub fn zone_shares(nodes: &[Arc<Node>]) -> Result<BTreeMap<String, f64>, NoHints> {
     let mut millis: BTreeMap<String, f64> = BTreeMap::new();
     for node in nodes {
@@ -87,14 +87,14 @@ fn served_zones(shares: &BTreeMap<String, f64>, mut served: Vec<String>) -> Resu
     if endpoints < zones {
         return Err(NoHints::TooFewEndpoints { endpoints, zones });
     }
-    // Rounding errors must not turn 5 into 6.
-    let minimum = |share: f64| (share * endpoints as f64 / MAX_LOAD - 1e-9).ceil();
-    if shares.values().map(|share| minimum(*share)).sum::<f64>() > endpoints as f64 {
+    if shares.values().map(|share| minimum_endpoints(endpoints, *share)).sum::<f64>() > endpoints as f64 {
         return Err(NoHints::Overloaded { endpoints, zones });
     }
     // How many endpoints each zone has more than it should.
-    let mut surplus: BTreeMap<String, f64> =
-        shares.iter().map(|(zone, share)| (zone.clone(), -(share * endpoints as f64).max(minimum(*share)))).collect();
+    let mut surplus: BTreeMap<String, f64> = shares
+        .iter()
+        .map(|(zone, share)| (zone.clone(), -(share * endpoints as f64).max(minimum_endpoints(endpoints, *share))))
+        .collect();
     let mut members: BTreeMap<String, Vec<usize>> = BTreeMap::new();
     for (index, zone) in served.iter().enumerate() {
         *surplus.entry(zone.clone()).or_default() += 1.0;
@@ -107,6 +107,11 @@ fn served_zones(shares: &BTreeMap<String, f64>, mut served: Vec<String>) -> Resu
         *surplus.entry(receiver).or_default() += 1.0;
     }
     Ok(served)
+}
+
+/// The fewest endpoints that keep a zone with this share within [`MAX_LOAD`]. Rounding errors must not turn 5 into 6.
+fn minimum_endpoints(endpoints: usize, share: f64) -> f64 {
+    (share * endpoints as f64 / MAX_LOAD - 1e-9).ceil()
 }
 
 /// The zones with the largest surplus and the largest lack, if moving an endpoint makes them more even.

@@ -63,7 +63,10 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
 /// The Service of a slice that this controller manages.
 fn service_of(slice: &EndpointSlice) -> Option<ObjectKey> {
     let labels = slice.metadata.labels.as_ref()?;
-    let service = labels.get(SERVICE_NAME).filter(|_| labels.get(MANAGED_BY).is_some_and(|manager| manager == MANAGER))?;
+    if labels.get(MANAGED_BY)? != MANAGER {
+        return None;
+    }
+    let service = labels.get(SERVICE_NAME)?;
     Some(ObjectKey::new(namespace(&slice.metadata), service.clone()))
 }
 
@@ -96,7 +99,6 @@ impl Controller {
     }
 
     async fn reconcile(&self, key: &ObjectKey) -> Result<Next, ControllerError> {
-        let has_selector = |service: &Service| service.spec.as_ref().is_some_and(|spec| spec.selector.is_some());
         let is_manual = self.services.get(key).is_some_and(|service| !has_selector(&service));
         let endpoints = self.endpoints.get(key).filter(|endpoints| is_manual && is_mirrored(endpoints));
         if is_manual && !self.writer.is_cache_current(key) {
@@ -127,6 +129,10 @@ impl Controller {
         self.writer.apply(key, plan(&template(&endpoints), &existing, desired, None)).await?;
         Ok(Next::Done)
     }
+}
+
+fn has_selector(service: &Service) -> bool {
+    service.spec.as_ref().is_some_and(|spec| spec.selector.is_some())
 }
 
 #[cfg(test)]

@@ -42,7 +42,8 @@ pub fn is_mirrored(endpoints: &Endpoints) -> bool {
         && annotations.is_none_or(|annotations| !annotations.contains_key(LEADER))
 }
 
-/// How much memory mirroring needs at most: each port may get a slice of its own, with copies of its addresses and of the metadata.
+/// How much memory mirroring needs at most: each port may get a slice of its own, with copies of its addresses and of the
+/// metadata.
 pub fn needed_bytes(endpoints: &Endpoints) -> usize {
     let mut ports = 0_usize;
     let mut pairs = 0_usize;

@@ -105,19 +105,20 @@ pub struct TargetPort {
 /// The ports of the pod that the Service sends traffic to. Named ports that the pod does not have are left out.
 pub fn target_ports(service: &Service, pod: &PodSummary) -> Vec<TargetPort> {
     let ports = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
-    let of_port = |port: &ServicePort| {
-        let protocol = port.protocol.clone().unwrap_or_else(|| "TCP".to_owned());
-        let number = match &port.target_port {
-            None => port.port,
-            Some(IntOrString::Int(0)) => port.port,
-            Some(IntOrString::Int(number)) => *number,
-            Some(IntOrString::String(name)) if name.is_empty() => port.port,
-            Some(IntOrString::String(name)) => named_port(pod, name, &protocol)?,
-        };
-        let name = port.name.clone().filter(|name| !name.is_empty());
-        Some(TargetPort { name, protocol, port: number, app_protocol: port.app_protocol.clone() })
+    ports.filter_map(|port| target_port(pod, port)).collect()
+}
+
+fn target_port(pod: &PodSummary, port: &ServicePort) -> Option<TargetPort> {
+    let protocol = port.protocol.clone().unwrap_or_else(|| "TCP".to_owned());
+    let number = match &port.target_port {
+        None => port.port,
+        Some(IntOrString::Int(0)) => port.port,
+        Some(IntOrString::Int(number)) => *number,
+        Some(IntOrString::String(name)) if name.is_empty() => port.port,
+        Some(IntOrString::String(name)) => named_port(pod, name, &protocol)?,
     };
-    ports.filter_map(of_port).collect()
+    let name = port.name.clone().filter(|name| !name.is_empty());
+    Some(TargetPort { name, protocol, port: number, app_protocol: port.app_protocol.clone() })
 }
 
 /// The number of a container port by its name. Sidecars (restartable init containers) count too.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use jiff::Timestamp;
 use k8s_openapi::{
-    api::core::v1::{Endpoints, Service},
+    api::core::v1::{EndpointSubset, Endpoints, Service},
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use kube::{
@@ -113,11 +113,17 @@ fn desired(service: &Service, pods: &[Arc<PodSummary>], current: Option<&Endpoin
 
 /// Whether a write is needed. A new trigger time alone is no reason for one.
 fn differs(current: &Endpoints, desired: &Endpoints) -> bool {
-    let over = |endpoints: &Endpoints| {
-        endpoints.metadata.annotations.as_ref().is_some_and(|annotations| annotations.contains_key(OVER_CAPACITY))
-    };
-    let full = |endpoints: &Endpoints| endpoints.subsets.clone().unwrap_or_default();
-    full(current) != full(desired) || current.metadata.labels != desired.metadata.labels || over(current) != over(desired)
+    subsets_of(current) != subsets_of(desired)
+        || current.metadata.labels != desired.metadata.labels
+        || is_over_capacity(current) != is_over_capacity(desired)
+}
+
+fn subsets_of(endpoints: &Endpoints) -> &[EndpointSubset] {
+    endpoints.subsets.as_deref().unwrap_or_default()
+}
+
+fn is_over_capacity(endpoints: &Endpoints) -> bool {
+    endpoints.metadata.annotations.as_ref().is_some_and(|annotations| annotations.contains_key(OVER_CAPACITY))
 }
 
 impl Controller {

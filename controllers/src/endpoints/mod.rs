@@ -1,6 +1,7 @@
 //! Keeps an Endpoints object for each Service that has a selector.
 //!
-//! Watches Services, Pods and Endpoints. Owns the Endpoints of Services with a selector. Users manage those of other Services.
+//! Watches Services, Pods and Endpoints. Owns the Endpoints of Services with a selector. Users manage the Endpoints of other
+//! Services.
 
 pub mod backends;
 mod controller;

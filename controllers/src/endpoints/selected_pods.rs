@@ -27,8 +27,8 @@ use crate::{
 
 /// The shortest time between two writes for a Service when its pods change. A rollout changes many pods in a row.
 pub const BATCH_INTERVAL: Duration = Duration::from_millis(250);
-/// A reconcile visits every pod of its Service. So a Service with more than 1,000 pods gets fewer reconciles, and the same share of the
-/// processor.
+/// A reconcile visits every pod of its Service. So a Service with more than 1,000 pods gets fewer reconciles, and the same share
+/// of the CPU.
 const BATCH_INTERVAL_PER_POD: Duration = Duration::from_micros(250);
 const MAX_BATCH_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -102,13 +102,15 @@ fn has_same_endpoints(old: &PodSummary, new: &PodSummary) -> bool {
 }
 
 impl SelectedPods {
-    /// Subscribes to changes of pods. Calls `changed` with each Service whose endpoints have changed, and how long to wait before its
-    /// next reconcile.
+    /// Subscribes to changes of pods. Calls `changed` with each Service whose endpoints have changed, and how long to wait before
+    /// its next reconcile.
     pub fn follow(pods: &Informer<PodSummary>, changed: impl Fn(ObjectKey, Duration) + Send + Sync + 'static) -> Arc<Self> {
         let selected = Arc::new(Self::default());
         let followed = selected.clone();
         pods.on_later_change(move |change| {
-            followed.apply(change).into_iter().for_each(|(service, delay)| changed(service, delay))
+            for (service, delay) in followed.apply(change) {
+                changed(service, delay);
+            }
         });
         selected
     }
@@ -155,7 +157,8 @@ impl SelectedPods {
         selections.by_service.iter().filter(|(_, selection)| is_affected(selection)).map(|(service, _)| service.clone()).collect()
     }
 
-    /// To be called when the endpoints of the Service are written. Changes within the next [`BATCH_INTERVAL`] share one reconcile.
+    /// To be called when the endpoints of the Service are written. Changes within the next [`BATCH_INTERVAL`] share one
+    /// reconcile.
     pub fn record_write(&self, service: &ObjectKey) {
         if let Some(selection) = self.selections.lock().by_service.get_mut(service) {
             selection.last_write = Some(Instant::now());
@@ -193,7 +196,8 @@ impl SelectedPods {
                 Some(before) => !is_selected || !has_same_endpoints(before, pod),
                 None => is_selected,
             };
-            // A new pod is often ready soon after it has an address. Then one write is enough, and it need not wait for the first.
+            // A new pod is often ready soon after it has an address. Then one write is enough, and it need not wait for the
+            // first.
             let has_traffic = is_ready(pod) || before.is_some_and(|before| is_ready(&before));
             let interval = batch_interval(selection.pods.len());
             let delay = match selection.last_write {

@@ -58,13 +58,7 @@ pub fn repack(subsets: &[EndpointSubset]) -> Vec<EndpointSubset> {
     let mut known: BTreeMap<AddressId, EndpointAddress> = BTreeMap::new();
     let mut by_port: BTreeMap<Option<TargetPort>, Readiness> = BTreeMap::new();
     for subset in subsets {
-        let port = |port: &EndpointPort| TargetPort {
-            name: port.name.clone(),
-            protocol: port.protocol.clone().unwrap_or_else(|| "TCP".to_owned()),
-            port: port.port,
-            app_protocol: port.app_protocol.clone(),
-        };
-        let mut ports: Vec<Option<TargetPort>> = subset.ports.iter().flatten().map(|one| Some(port(one))).collect();
+        let mut ports: Vec<Option<TargetPort>> = subset.ports.iter().flatten().map(|one| Some(to_target_port(one))).collect();
         if ports.is_empty() {
             ports.push(None);
         }
@@ -86,6 +80,15 @@ pub fn repack(subsets: &[EndpointSubset]) -> Vec<EndpointSubset> {
     group_ports(by_port, &known)
 }
 
+fn to_target_port(port: &EndpointPort) -> TargetPort {
+    TargetPort {
+        name: port.name.clone(),
+        protocol: port.protocol.clone().unwrap_or_else(|| "TCP".to_owned()),
+        port: port.port,
+        app_protocol: port.app_protocol.clone(),
+    }
+}
+
 /// One subset for all ports with the same addresses, in the order of the ports.
 fn group_ports(
     by_port: BTreeMap<Option<TargetPort>, Readiness>,
@@ -98,12 +101,6 @@ fn group_ports(
     }
     let groups: BTreeMap<Vec<TargetPort>, Readiness> =
         by_addresses.into_iter().map(|((_, readiness), ports)| (ports, readiness)).collect();
-    let endpoint_port = |port: TargetPort| EndpointPort {
-        name: port.name,
-        port: port.port,
-        protocol: Some(port.protocol),
-        app_protocol: port.app_protocol,
-    };
     let subset = |(ports, readiness): (Vec<TargetPort>, Readiness)| {
         let list = |ready: bool| {
             let chosen = readiness.iter().filter(|(_, is_ready)| **is_ready == ready);
@@ -113,10 +110,14 @@ fn group_ports(
         EndpointSubset {
             addresses: list(true),
             not_ready_addresses: list(false),
-            ports: (!ports.is_empty()).then(|| ports.into_iter().map(endpoint_port).collect()),
+            ports: (!ports.is_empty()).then(|| ports.into_iter().map(to_endpoint_port).collect()),
         }
     };
     groups.into_iter().map(subset).collect()
+}
+
+fn to_endpoint_port(port: TargetPort) -> EndpointPort {
+    EndpointPort { name: port.name, port: port.port, protocol: Some(port.protocol), app_protocol: port.app_protocol }
 }
 
 /// Whether all addresses fit into one object.
@@ -128,8 +129,8 @@ pub enum Capacity {
 
 /// Keeps at most [`MAX_ADDRESSES`] addresses in all subsets together, ready ones first.
 pub fn truncate(subsets: &mut Vec<EndpointSubset>) -> Capacity {
-    let size = |list: &Option<Vec<EndpointAddress>>| list.as_ref().map_or(0, Vec::len);
-    let total: usize = subsets.iter().map(|subset| size(&subset.addresses) + size(&subset.not_ready_addresses)).sum();
+    let total: usize =
+        subsets.iter().map(|subset| address_count(&subset.addresses) + address_count(&subset.not_ready_addresses)).sum();
     if total <= MAX_ADDRESSES {
         return Capacity::Within;
     }
@@ -141,10 +142,18 @@ pub fn truncate(subsets: &mut Vec<EndpointSubset>) -> Capacity {
         }
         list.take_if(|addresses| addresses.is_empty());
     };
-    subsets.iter_mut().for_each(|subset| cut(&mut subset.addresses));
-    subsets.iter_mut().for_each(|subset| cut(&mut subset.not_ready_addresses));
+    for subset in subsets.iter_mut() {
+        cut(&mut subset.addresses);
+    }
+    for subset in subsets.iter_mut() {
+        cut(&mut subset.not_ready_addresses);
+    }
     subsets.retain(|subset| subset.addresses.is_some() || subset.not_ready_addresses.is_some());
     Capacity::Truncated
+}
+
+fn address_count(list: &Option<Vec<EndpointAddress>>) -> usize {
+    list.as_ref().map_or(0, Vec::len)
 }
 
 #[cfg(test)]

@@ -59,8 +59,8 @@ impl UnreachableNodes {
     /// Calls `changed` with each Service that has a pod on a node that becomes unreachable, or returns. Runs until it is dropped.
     pub async fn follow(&self, selected: &SelectedPods, changed: impl Fn(ObjectKey)) {
         let Some(nodes) = &self.nodes else { return };
-        let has_news = Arc::new(Notify::new());
-        let sender = has_news.clone();
+        let wake_up = Arc::new(Notify::new());
+        let sender = wake_up.clone();
         let changed_nodes = Arc::new(Mutex::new(HashSet::new()));
         let collected = changed_nodes.clone();
         nodes.on_change(move |change| {
@@ -71,9 +71,11 @@ impl UnreachableNodes {
             }
         });
         loop {
-            has_news.notified().await;
+            wake_up.notified().await;
             let names = std::mem::take(&mut *changed_nodes.lock());
-            selected.services_on(&names).into_iter().for_each(&changed);
+            for service in selected.services_on(&names) {
+                changed(service);
+            }
             sleep(pause::after_nodes(nodes.count(), MIN_PAUSE)).await;
         }
     }
@@ -96,7 +98,9 @@ fn withdraw(service: &Service, pods: &mut [Arc<PodSummary>], is_unreachable: imp
         let has_own_name = is_headless(service) && hostname(service, pod).is_some();
         if is_ready(pod) && presence(pod) > best && !has_own_name {
             let conditions = Arc::make_mut(pod).status.iter_mut().flat_map(|status| status.conditions.iter_mut().flatten());
-            conditions.filter(|condition| condition.type_ == "Ready").for_each(|ready| ready.status = "False".to_owned());
+            for ready in conditions.filter(|condition| condition.type_ == "Ready") {
+                ready.status = "False".to_owned();
+            }
         }
     }
 }

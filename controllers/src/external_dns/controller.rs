@@ -66,10 +66,20 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     let informers = &context.informers;
     let queue: Arc<WorkQueue<ObjectKey>> = WorkQueue::new(NAME, context.seed);
     let zones: Arc<Informer<Secret>> = informers.selected(&format!("metadata.namespace={NAMESPACE},type={SECRET_TYPE}"));
-    let (all_zones, all_queue) = (zones.clone(), queue.clone());
-    let queue_all = move || all_zones.list().iter().for_each(|zone| all_queue.add_after(ObjectKey::of(&**zone), PASS_DELAY));
-    let (on_ingress, on_service) = (queue_all.clone(), queue_all.clone());
-    let (on_zone, on_slice, on_node) = (queue_all.clone(), queue_all.clone(), queue_all.clone());
+    let queue_all = {
+        let zones = zones.clone();
+        let queue = queue.clone();
+        move || {
+            for zone in zones.list() {
+                queue.add_after(ObjectKey::of(&*zone), PASS_DELAY);
+            }
+        }
+    };
+    let on_zone = queue_all.clone();
+    let on_ingress = queue_all.clone();
+    let on_service = queue_all.clone();
+    let on_slice = queue_all.clone();
+    let on_node = queue_all.clone();
     let controller = Arc::new(Controller {
         zones,
         ingresses: informers.get(),
@@ -107,11 +117,14 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         .run(|controller, key| async move { controller.reconcile(&key).await })
 }
 
-/// A cordoned node has none.
+/// A cordoned node publishes no addresses, so a change of its cordon counts as a change of its addresses.
 fn has_same_addresses(old: &Node, new: &Node) -> bool {
-    let cordon = |node: &Node| node.spec.as_ref().and_then(|spec| spec.unschedulable);
-    cordon(old) == cordon(new)
+    unschedulable(old) == unschedulable(new)
         && ["InternalIP", "ExternalIP"].iter().all(|it| node_addresses(old, it).eq(node_addresses(new, it)))
+}
+
+fn unschedulable(node: &Node) -> Option<bool> {
+    node.spec.as_ref().and_then(|spec| spec.unschedulable)
 }
 
 impl Controller {
@@ -122,7 +135,7 @@ impl Controller {
         let earlier = earlier.filter(|state| state.version == version && state.since.elapsed() < REFRESH_INTERVAL);
         let mut state =
             earlier.unwrap_or(SentRecords { since: Instant::now(), version, sent: BTreeMap::new(), warned: BTreeSet::new() });
-        let next = match Zone::of(&secret) {
+        let next = match Zone::from_secret(&secret) {
             Ok(zone) => self.update(&secret, &zone, &mut state).await,
             Err(why) => {
                 self.context.recorder.event(
@@ -138,6 +151,10 @@ impl Controller {
         next
     }
 
+    /// Sends the changed records of one zone, and deletes the names that are not wanted any more.
+    ///
+    /// A name is added to the zone's list before its records are sent, and removed only after they are deleted, so a new leader
+    /// finds every name that it must clean up. A failure of the server ends the pass. The refusal of one name does not.
     async fn update(&self, secret: &Secret, zone: &Zone, state: &mut SentRecords) -> Result<Next, ControllerError> {
         let holders = self.read_holders(secret).await?;
         let wanted = self.wanted(zone, &holders, state).await?;
@@ -158,26 +175,31 @@ impl Controller {
                 None => Ok(()),
             };
             if let Err(error) = &sent {
-                let is_of_server = matches!(error, UpdateError::Server(_));
+                let is_server_error = matches!(error, UpdateError::Server(_));
                 let message = format!("Failed to update the name {name} at {}: {error}", zone.server);
-                match wanted.get(name).filter(|_| !is_of_server) {
-                    Some(wanted) => self.context.recorder.event_about(
+                match wanted.get(name) {
+                    Some(wanted) if !is_server_error => self.context.recorder.event_about(
                         wanted.owner.reference(),
                         EventKind::Warning,
                         "FailedDNSUpdate",
                         message,
                     ),
-                    None => self.context.recorder.event(secret, EventKind::Warning, "FailedDNSUpdate", message),
+                    _ => self.context.recorder.event(secret, EventKind::Warning, "FailedDNSUpdate", message),
                 }
-                if is_of_server {
+                if is_server_error {
                     next = Next::Retry;
                     break;
                 }
             }
             match wanted.get(name) {
                 // What the server has refused is tried again with the next refresh.
-                Some(wanted) => drop(state.sent.insert(name.clone(), wanted.clone())),
-                None if sent.is_ok() => drop((state.sent.remove(name), kept.remove(name))),
+                Some(wanted) => {
+                    state.sent.insert(name.clone(), wanted.clone());
+                }
+                None if sent.is_ok() => {
+                    state.sent.remove(name);
+                    kept.remove(name);
+                }
                 None => {}
             }
         }
@@ -200,7 +222,7 @@ impl Controller {
             nodes: self.nodes.list().into_iter().map(|node| (name(&node.metadata).to_owned(), node)).collect(),
         };
         let mut names = names::collect(&sources, holders);
-        let zones: Vec<Zone> = self.zones.list().iter().filter_map(|secret| Zone::of(secret).ok()).collect();
+        let zones: Vec<Zone> = self.zones.list().iter().filter_map(|secret| Zone::from_secret(secret).ok()).collect();
         let is_here =
             |name: &str| zone.contains(name) && !zones.iter().any(|it| it.domain.len() > zone.domain.len() && it.contains(name));
         for (_, warning) in names.warnings.into_iter().filter(|(name, _)| is_here(name)) {

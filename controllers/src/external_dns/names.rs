@@ -70,11 +70,13 @@ impl Names {
             for (reason, message) in &claim.problems {
                 warn(*reason, message.clone());
             }
-            let Some(target) =
-                target.clone().filter(|_| is_dns1123_subdomain(name.strip_prefix("*.").unwrap_or(&name)).is_empty())
-            else {
-                warn("InvalidDNSName", format!("No records for {name:?}: it or its target is not a valid DNS name"));
-                continue;
+            let is_valid_name = is_dns1123_subdomain(name.strip_prefix("*.").unwrap_or(&name)).is_empty();
+            let target = match &target {
+                Some(target) if is_valid_name => target.clone(),
+                _ => {
+                    warn("InvalidDNSName", format!("No records for {name:?}: it or its target is not a valid DNS name"));
+                    continue;
+                }
             };
             if ttl == Some(None) {
                 warn("InvalidDNSName", format!("The annotation ttl is not a number of seconds; {name} uses the zone's TTL"));

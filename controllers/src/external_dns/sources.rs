@@ -91,9 +91,6 @@ impl<'a> Claim<'a> {
     /// The annotation `target` replaces the addresses.
     fn new(owner: Subject, metadata: &'a ObjectMeta, names: &[&str], addresses: Vec<&'a str>) -> Claim<'a> {
         let keys = metadata.annotations.iter().flat_map(BTreeMap::keys);
-        let is_unsupported =
-            |key: &&String| PREFIXES.iter().filter_map(|prefix| key.strip_prefix(prefix)).any(|key| !SUPPORTED.contains(&key));
-        let problem = |key| ("UnsupportedAnnotation", format!("The annotation {key} has no effect on the DNS records"));
         let chosen = listed(metadata, "target");
         Claim {
             owner,
@@ -101,45 +98,64 @@ impl<'a> Claim<'a> {
             names: names.iter().filter(|name| !name.is_empty()).map(|name| (*name).to_owned()).collect(),
             addresses: if chosen.is_empty() { addresses } else { chosen },
             ttl: setting(metadata, "ttl"),
-            problems: keys.filter(is_unsupported).take(MAX_UNSUPPORTED_EVENTS).map(problem).collect(),
+            problems: keys
+                .filter(|key| is_unsupported(key))
+                .take(MAX_UNSUPPORTED_EVENTS)
+                .map(|key| ("UnsupportedAnnotation", format!("The annotation {key} has no effect on the DNS records")))
+                .collect(),
         }
     }
 }
 
+fn is_unsupported(key: &str) -> bool {
+    PREFIXES.iter().filter_map(|prefix| key.strip_prefix(prefix)).any(|key| !SUPPORTED.contains(&key))
+}
+
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("No DNS records: {annotation} is {value:?}; write defined-hosts-only or annotation-only")]
+struct InvalidHostnameSource {
+    annotation: &'static str,
+    value: String,
+}
+
 /// `source` is the annotation that chooses between the names in the spec and those in the annotation `hostname`.
-fn chosen_names<'a>(metadata: &'a ObjectMeta, source: &str, defined: Vec<&'a str>) -> Result<Vec<&'a str>, String> {
+fn chosen_names<'a>(
+    metadata: &'a ObjectMeta,
+    source: &'static str,
+    defined: Vec<&'a str>,
+) -> Result<Vec<&'a str>, InvalidHostnameSource> {
     match setting(metadata, source).map(str::to_lowercase).as_deref() {
         None => Ok([defined, listed(metadata, "hostname")].concat()),
         Some("defined-hosts-only") => Ok(defined),
         Some("annotation-only") => Ok(listed(metadata, "hostname")),
-        Some(other) => Err(format!("No DNS records: {source} is {other:?}; write defined-hosts-only or annotation-only")),
+        Some(other) => Err(InvalidHostnameSource { annotation: source, value: other.to_owned() }),
     }
 }
 
 impl Sources {
     pub fn claims(&self) -> Vec<Claim<'_>> {
         let ingresses = self.ingresses.iter().filter(|ingress| !is_for_another_controller(&ingress.metadata));
-        let mut claims: Vec<Claim<'_>> = ingresses.map(|ingress| of_ingress(ingress)).collect();
+        let mut claims: Vec<Claim<'_>> = ingresses.map(|ingress| ingress_claim(ingress)).collect();
         let mut endpoints: BTreeMap<ObjectKey, Vec<&Endpoint>> = BTreeMap::new();
         let services = self.services.iter().filter(|it| has_names(it) && !is_for_another_controller(&it.metadata));
         endpoints.extend(services.clone().map(|service| (ObjectKey::of(&**service), Vec::new())));
         for slice in &self.slices {
             if let Some(found) = service_of(slice).and_then(|service| endpoints.get_mut(&service)) {
-                let is_ready = |it: &&Endpoint| it.conditions.as_ref().and_then(|conditions| conditions.ready) != Some(false);
-                found.extend(slice.endpoints.iter().flatten().filter(is_ready));
+                found.extend(slice.endpoints.iter().flatten().filter(|endpoint| is_ready(endpoint)));
             }
         }
-        claims.extend(services.flat_map(|service| self.of_service(service, &endpoints[&ObjectKey::of(&**service)])));
+        claims.extend(services.flat_map(|service| self.service_claims(service, &endpoints[&ObjectKey::of(&**service)])));
         let gateways = self.gateway_objects.iter().filter(|object| object.kind() == "Gateway");
-        claims.extend(gateways.flat_map(|gateway| of_gateway(&**gateway, &self.gateway_objects)));
+        claims.extend(gateways.flat_map(|gateway| gateway_claims(&**gateway, &self.gateway_objects)));
         claims
     }
 
-    fn of_service<'a>(&'a self, service: &'a Service, endpoints: &[&'a Endpoint]) -> Vec<Claim<'a>> {
+    fn service_claims<'a>(&'a self, service: &'a Service, endpoints: &[&'a Endpoint]) -> Vec<Claim<'a>> {
         let Some(spec) = &service.spec else { return Vec::new() };
         let metadata = &service.metadata;
         let claim = |names: &[&str], addresses| Claim::new(Subject::of::<Service>(metadata), metadata, names, addresses);
-        let (public, internal) = (listed(metadata, "hostname"), listed(metadata, "internal-hostname"));
+        let public = listed(metadata, "hostname");
+        let internal = listed(metadata, "internal-hostname");
         let balancer = service.status.iter().filter_map(|status| status.load_balancer.as_ref()?.ingress.as_ref()).flatten();
         let mut addresses: Vec<&str> = balancer.filter_map(|entry| entry.ip.as_deref().or(entry.hostname.as_deref())).collect();
         if addresses.is_empty() {
@@ -147,24 +163,27 @@ impl Sources {
         }
         if spec.cluster_ip.as_deref() == Some("None") && addresses.is_empty() {
             let names = [public, internal].concat();
-            let of = |endpoints: &[&'a Endpoint]| endpoints.iter().flat_map(|it| self.addresses_of(it, metadata)).collect();
+            let addresses_of =
+                |endpoints: &[&'a Endpoint]| endpoints.iter().flat_map(|it| self.addresses_of(it, metadata)).collect();
             let mut by_hostname: BTreeMap<&str, Vec<&Endpoint>> = BTreeMap::new();
             for (hostname, endpoint) in endpoints.iter().filter_map(|it| Some((it.hostname.as_deref()?, *it))) {
                 by_hostname.entry(hostname).or_default().push(endpoint);
             }
-            let mut whole = claim(&names, of(endpoints));
+            let mut whole = claim(&names, addresses_of(endpoints));
             if names.len() > MAX_NAMES_WITH_PODS {
                 let message = format!("Only the first {MAX_NAMES_WITH_PODS} names get a record for each pod");
                 whole.problems.push(("TooManyDNSNames", message));
             }
-            let of_pod = |(hostname, endpoints): (&&str, &Vec<&'a Endpoint>)| Claim {
-                owner: whole.owner.clone(),
-                names: names.iter().take(MAX_NAMES_WITH_PODS).map(|name| format!("{hostname}.{name}")).collect(),
-                addresses: of(endpoints),
-                problems: Vec::new(),
-                ..whole
-            };
-            let mut claims: Vec<Claim<'a>> = by_hostname.iter().map(of_pod).collect();
+            let mut claims: Vec<Claim<'a>> = by_hostname
+                .iter()
+                .map(|(hostname, endpoints)| Claim {
+                    owner: whole.owner.clone(),
+                    names: names.iter().take(MAX_NAMES_WITH_PODS).map(|name| format!("{hostname}.{name}")).collect(),
+                    addresses: addresses_of(endpoints),
+                    problems: Vec::new(),
+                    ..whole
+                })
+                .collect();
             claims.insert(0, whole);
             return claims;
         }
@@ -172,9 +191,11 @@ impl Sources {
         if kind == "NodePort" && addresses.is_empty() {
             let is_local = spec.external_traffic_policy.as_deref() == Some("Local");
             let with_endpoints: BTreeSet<&str> = endpoints.iter().filter_map(|it| it.node_name.as_deref()).collect();
-            let has_endpoint = |node: &Node| with_endpoints.contains(name(&node.metadata));
-            let is_cordoned = |node: &Node| node.spec.as_ref().is_some_and(|spec| spec.unschedulable == Some(true));
-            let nodes = self.nodes.values().filter(|node| !is_cordoned(node) && (!is_local || has_endpoint(node)));
+
+            let nodes = self
+                .nodes
+                .values()
+                .filter(|node| !is_cordoned(node) && (!is_local || with_endpoints.contains(name(&node.metadata))));
             let of_type = |kind| nodes.clone().flat_map(|node| node_addresses(node, kind)).collect::<Vec<_>>();
             addresses = match (setting(metadata, "access"), of_type("ExternalIP")) {
                 (Some("public"), external) => external,
@@ -204,12 +225,21 @@ impl Sources {
     }
 }
 
+/// An endpoint whose readiness is unknown counts as ready.
+fn is_ready(endpoint: &Endpoint) -> bool {
+    endpoint.conditions.as_ref().and_then(|conditions| conditions.ready) != Some(false)
+}
+
+fn is_cordoned(node: &Node) -> bool {
+    node.spec.as_ref().is_some_and(|spec| spec.unschedulable == Some(true))
+}
+
 pub fn node_addresses<'a>(node: &'a Node, kind: &'static str) -> impl Iterator<Item = &'a str> + use<'a> {
     let all = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
     all.filter(move |address| address.type_ == kind).map(|address| address.address.as_str())
 }
 
-fn of_ingress(ingress: &Ingress) -> Claim<'_> {
+fn ingress_claim(ingress: &Ingress) -> Claim<'_> {
     let rules = ingress.spec.iter().flat_map(|spec| spec.rules.iter().flatten()).filter_map(|rule| rule.host.as_deref());
     let secure = ingress.spec.iter().flat_map(|spec| spec.tls.iter().flatten()).flat_map(|tls| tls.hosts.iter().flatten());
     let defined: Vec<&str> = rules.chain(secure.map(String::as_str)).collect();
@@ -219,12 +249,14 @@ fn of_ingress(ingress: &Ingress) -> Claim<'_> {
     let claim = |names: &[&str], addresses| Claim::new(Subject::of::<Ingress>(metadata), metadata, names, addresses);
     match chosen_names(metadata, "ingress-hostname-source", defined.clone()) {
         Ok(names) => claim(&names, addresses),
-        Err(why) => Claim { addresses: Vec::new(), problems: vec![("InvalidAnnotation", why)], ..claim(&defined, Vec::new()) },
+        Err(why) => {
+            Claim { addresses: Vec::new(), problems: vec![("InvalidAnnotation", why.to_string())], ..claim(&defined, Vec::new()) }
+        }
     }
 }
 
-/// The names of its listeners, and those of its accepted routes that a listener has too.
-fn of_gateway<'a>(gateway: &'a dyn Object, all: &'a [Arc<dyn Object>]) -> Vec<Claim<'a>> {
+/// The names of its listeners, and the names of its accepted routes that a listener has too.
+fn gateway_claims<'a>(gateway: &'a dyn Object, all: &'a [Arc<dyn Object>]) -> Vec<Claim<'a>> {
     let listeners = gateway.spec()["listeners"].items();
     let addresses = gateway.status()["addresses"].items().iter().map(|address| address["value"].text()).collect();
     let names = listeners.iter().filter_map(|listener| listener["hostname"].as_str()).chain(listed(gateway.meta(), "hostname"));
@@ -251,7 +283,7 @@ fn of_gateway<'a>(gateway: &'a dyn Object, all: &'a [Arc<dyn Object>]) -> Vec<Cl
                     .push(("UnsupportedAnnotation", "The annotation target has an effect only on the Gateway".to_owned()));
             }
             claim.addresses = if chosen.is_ok() { own.addresses.clone() } else { Vec::new() };
-            claim.problems.extend(chosen.err().map(|why| ("InvalidAnnotation", why)));
+            claim.problems.extend(chosen.err().map(|why| ("InvalidAnnotation", why.to_string())));
             claim.ttl = claim.ttl.or(own.ttl);
             claims.push(claim);
         }

@@ -93,7 +93,7 @@ impl Updater<'_> {
         if self.send(conditions, creation).await? { Ok(()) } else { Err(UpdateError::Taken) }
     }
 
-    /// Succeeds also if the name is not this cluster's.
+    /// Succeeds even if the name is not this cluster's.
     pub async fn delete(&self, name: &str) -> Result<(), UpdateError> {
         let Ok(names) = Names::of(name) else { return Ok(()) };
         let changes = deletions(&names).chain([of_type(&names.marker, RecordType::TXT, DNSClass::ANY)]).collect();
@@ -112,7 +112,7 @@ impl Updater<'_> {
     /// Returns whether the conditions held. If not, nothing has changed.
     async fn send(&self, conditions: Vec<Record>, changes: Vec<Record>) -> Result<bool, UpdateError> {
         let now = self.clock.now();
-        // The connection has only this message, and the signature ties the answer to it.
+        // The connection has only this message, and the signature ties the response to it.
         let mut message = Message::new(now.subsec_microsecond() as u16, MessageType::Query, OpCode::Update);
         message.add_zone(Query::query(absolute(&self.zone.domain)?, RecordType::SOA));
         message.add_pre_requisites(conditions);

@@ -1,7 +1,10 @@
 //! The settings of one zone, from its Secret.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use hickory_proto::rr::{Name, TSigner, rdata::tsig::TsigAlgorithm};
+use hickory_proto::{
+    dnssec::DnsSecError,
+    rr::{Name, TSigner, rdata::tsig::TsigAlgorithm},
+};
 use k8s_openapi::api::core::v1::Secret;
 
 pub const NAMESPACE: &str = "kube-system";
@@ -21,30 +24,42 @@ pub struct Zone {
     pub ttl: u32,
 }
 
+/// A mistake in the Secret of a zone. The text says what to correct.
+#[derive(Debug, thiserror::Error)]
+pub enum ZoneError {
+    #[error("it has the unknown key {0:?}; the keys are {keys}", keys = KEYS.join(", "))]
+    UnknownKey(String),
+    #[error("it needs the key {0:?}")]
+    MissingKey(&'static str),
+    #[error("{0:?} is not a valid DNS name")]
+    InvalidName(&'static str),
+    #[error("\"key-algorithm\" must be hmac-sha256, hmac-sha384 or hmac-sha512")]
+    UnknownAlgorithm,
+    #[error("\"key-secret\" must be base64, as tsig-keygen prints it")]
+    SecretNotBase64,
+    #[error("\"ttl\" must be a number of seconds")]
+    InvalidTtl,
+    #[error("{0}")]
+    Signer(DnsSecError),
+}
+
 impl Zone {
-    /// The error says what to correct.
-    pub fn of(secret: &Secret) -> Result<Zone, String> {
-        let data = secret.data.clone().unwrap_or_default();
-        if let Some(unknown) = data.keys().find(|key| !KEYS.contains(&key.as_str())) {
-            return Err(format!("it has the unknown key {unknown:?}; the keys are {}", KEYS.join(", ")));
+    pub fn from_secret(secret: &Secret) -> Result<Zone, ZoneError> {
+        if let Some((unknown, _)) = secret.data.iter().flatten().find(|(key, _)| !KEYS.contains(&key.as_str())) {
+            return Err(ZoneError::UnknownKey(unknown.clone()));
         }
-        let optional = |key: &str| Some(trireme_text::decode(&data.get(key)?.0)?.trim().to_owned());
-        let required =
-            |key: &str| optional(key).filter(|text| !text.is_empty()).ok_or_else(|| format!("it needs the key {key:?}"));
-        let name = |key: &str| Name::from_ascii(required(key)?).map_err(|_| format!("{key:?} is not a valid DNS name"));
-        let algorithm = match optional("key-algorithm").unwrap_or_default().to_lowercase().trim_end_matches('.') {
+        let algorithm = match optional(secret, "key-algorithm").unwrap_or_default().to_lowercase().trim_end_matches('.') {
             "" | "hmac-sha256" => TsigAlgorithm::HmacSha256,
             "hmac-sha384" => TsigAlgorithm::HmacSha384,
             "hmac-sha512" => TsigAlgorithm::HmacSha512,
-            _ => return Err("\"key-algorithm\" must be hmac-sha256, hmac-sha384 or hmac-sha512".to_owned()),
+            _ => return Err(ZoneError::UnknownAlgorithm),
         };
-        let key =
-            STANDARD.decode(required("key-secret")?).map_err(|_| "\"key-secret\" must be base64, as tsig-keygen prints it")?;
-        let ttl = optional("ttl").map(|text| text.parse()).transpose().map_err(|_| "\"ttl\" must be a number of seconds")?;
+        let key = STANDARD.decode(required(secret, "key-secret")?).map_err(|_| ZoneError::SecretNotBase64)?;
+        let ttl = optional(secret, "ttl").map(|text| text.parse()).transpose().map_err(|_| ZoneError::InvalidTtl)?;
         Ok(Zone {
-            server: with_port(required("server")?),
-            domain: name("zone")?.to_ascii().to_lowercase().trim_end_matches('.').to_owned(),
-            signer: TSigner::new(key, algorithm, name("key-name")?, FUDGE_SECONDS).map_err(|error| error.to_string())?,
+            server: with_port(required(secret, "server")?),
+            domain: dns_name(secret, "zone")?.to_ascii().to_lowercase().trim_end_matches('.').to_owned(),
+            signer: TSigner::new(key, algorithm, dns_name(secret, "key-name")?, FUDGE_SECONDS).map_err(ZoneError::Signer)?,
             ttl: ttl.unwrap_or(DEFAULT_TTL_SECONDS),
         })
     }
@@ -52,6 +67,19 @@ impl Zone {
     pub fn contains(&self, name: &str) -> bool {
         name.strip_suffix(&self.domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
     }
+}
+
+fn optional(secret: &Secret, key: &str) -> Option<String> {
+    let bytes = secret.data.as_ref()?.get(key)?;
+    Some(trireme_text::decode(&bytes.0)?.trim().to_owned())
+}
+
+fn required(secret: &Secret, key: &'static str) -> Result<String, ZoneError> {
+    optional(secret, key).filter(|text| !text.is_empty()).ok_or(ZoneError::MissingKey(key))
+}
+
+fn dns_name(secret: &Secret, key: &'static str) -> Result<Name, ZoneError> {
+    Name::from_ascii(required(secret, key)?).map_err(|_| ZoneError::InvalidName(key))
 }
 
 fn with_port(server: String) -> String {

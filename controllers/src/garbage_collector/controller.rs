@@ -136,7 +136,9 @@ async fn watch_resources(controller: Arc<Controller>, informers: Informers, inte
 
 impl Controller {
     fn add_all(&self, work: Vec<Work>) {
-        work.into_iter().for_each(|work| self.queue.add(work));
+        for item in work {
+            self.queue.add(item);
+        }
     }
 
     async fn reconcile(&self, work: Work) -> Result<Next, ControllerError> {

@@ -34,28 +34,34 @@ pub enum Dependents {
 
 /// Decides from the dependent's owners (in the order of its references), its finalizers, and whether it has dependents itself.
 pub fn decide(owners: &[(OwnerReference, OwnerState)], finalizers: &[String], dependents: Dependents) -> Decision {
-    let has = |state: OwnerState| owners.iter().any(|(_, owner)| *owner == state);
-    let carries = |finalizer: &str| finalizers.iter().any(|carried| carried == finalizer);
     if owners.is_empty() {
         return Decision::Nothing;
     }
-    if has(OwnerState::Solid) {
+    if has_owner_in_state(owners, OwnerState::Solid) {
         let solid: Vec<OwnerReference> =
             owners.iter().filter(|(_, state)| *state == OwnerState::Solid).map(|(reference, _)| reference.clone()).collect();
         return if solid.len() == owners.len() { Decision::Nothing } else { Decision::Keep(solid) };
     }
     // An owner waits for its dependents, so the dependent's own dependents must be deleted first.
-    if has(OwnerState::Waiting) && dependents == Dependents::Some {
+    if has_owner_in_state(owners, OwnerState::Waiting) && dependents == Dependents::Some {
         return Decision::Delete(PropagationPolicy::Foreground);
     }
     // No owner decides, so the finalizers on the object do.
-    Decision::Delete(if carries(ORPHAN_FINALIZER) {
+    Decision::Delete(if has_finalizer(finalizers, ORPHAN_FINALIZER) {
         PropagationPolicy::Orphan
-    } else if carries(FOREGROUND_FINALIZER) {
+    } else if has_finalizer(finalizers, FOREGROUND_FINALIZER) {
         PropagationPolicy::Foreground
     } else {
         PropagationPolicy::Background
     })
+}
+
+fn has_finalizer(finalizers: &[String], finalizer: &str) -> bool {
+    finalizers.iter().any(|carried| carried == finalizer)
+}
+
+fn has_owner_in_state(owners: &[(OwnerReference, OwnerState)], state: OwnerState) -> bool {
+    owners.iter().any(|(_, owner)| *owner == state)
 }
 
 #[cfg(test)]

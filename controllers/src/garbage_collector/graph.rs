@@ -38,7 +38,6 @@ impl GraphNode {
     /// The node of an object with this metadata.
     pub fn new(api_version: &str, kind: &str, meta: &ObjectMeta) -> Self {
         let deleting = meta.deletion_timestamp.is_some();
-        let finalizer = |name: &str| meta.finalizers.iter().flatten().any(|finalizer| finalizer == name);
         GraphNode {
             identity: Identity {
                 api_version: api_version.to_owned(),
@@ -49,8 +48,8 @@ impl GraphNode {
             },
             owners: meta.owner_references.clone().unwrap_or_default(),
             deleting,
-            foreground: deleting && finalizer(FOREGROUND_FINALIZER),
-            orphaning: deleting && finalizer(ORPHAN_FINALIZER),
+            foreground: deleting && has_finalizer(meta, FOREGROUND_FINALIZER),
+            orphaning: deleting && has_finalizer(meta, ORPHAN_FINALIZER),
         }
     }
 
@@ -64,6 +63,10 @@ impl GraphNode {
             && own.name == reference.name
             && (own.namespace.is_empty() || own.namespace == namespace)
     }
+}
+
+fn has_finalizer(meta: &ObjectMeta, name: &str) -> bool {
+    meta.finalizers.iter().flatten().any(|finalizer| finalizer == name)
 }
 
 /// An object to process, by UID.
@@ -94,14 +97,7 @@ impl Graph {
 
     /// The dependents that must be gone before a foreground deletion of `owner` completes.
     pub fn blocking_dependents(&self, owner: &GraphNode) -> Vec<GraphNode> {
-        let blocks = |dependent: &&GraphNode| {
-            let namespace = &dependent.identity.namespace;
-            let blocking = |reference: &OwnerReference| {
-                reference.block_owner_deletion == Some(true) && owner.is_named_by(reference, namespace)
-            };
-            dependent.owners.iter().any(blocking)
-        };
-        self.dependents(&owner.identity.uid).filter(blocks).cloned().collect()
+        self.dependents(&owner.identity.uid).filter(|dependent| is_blocked_by(owner, dependent)).cloned().collect()
     }
 
     /// Whether all owners of the node exist and none waits for its dependents. Then no live read is needed: when an owner
@@ -183,6 +179,14 @@ impl Graph {
             work.push(Work::Delete(owner.to_owned()));
         }
     }
+}
+
+fn is_blocked_by(owner: &GraphNode, dependent: &GraphNode) -> bool {
+    let namespace = &dependent.identity.namespace;
+    dependent
+        .owners
+        .iter()
+        .any(|reference| reference.block_owner_deletion == Some(true) && owner.is_named_by(reference, namespace))
 }
 
 #[cfg(test)]

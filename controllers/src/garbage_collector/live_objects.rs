@@ -66,7 +66,10 @@ impl LiveObjects {
     pub async fn is_kind_deleted(&self, api_version: &str, kind: &str) -> Result<bool, ControllerError> {
         let name = self.former.lock().of_kind(api_version, kind).map(|former| former.name());
         let name = name.filter(|name| self.deleted_crds.lock().contains(name));
-        let Some(name) = name.filter(|_| self.resource(api_version, kind).is_err()) else { return Ok(false) };
+        let Some(name) = name else { return Ok(false) };
+        if self.resource(api_version, kind).is_ok() {
+            return Ok(false);
+        }
         let found = Api::<CustomResourceDefinition>::all(self.client.clone()).get_metadata_opt(&name).await;
         Ok(found.doing(|| format!("reading the CRD {name}"))?.is_none())
     }

@@ -100,8 +100,8 @@ impl Monitors {
         Monitors { client, informers, observer, sync_status, running: HashMap::new(), tasks: JoinSet::new() }
     }
 
-    /// Starts monitors for new resources and stops those of resources that are no longer served. Resources of an API group that
-    /// could not be read keep their monitors.
+    /// Starts monitors for new resources and stops the monitors of resources that are no longer served. Resources of an API
+    /// group that could not be read keep their monitors.
     pub fn reconcile(&mut self, discovery: &Discovery, discovery_began: Instant) {
         let wanted: HashSet<&ApiResource> =
             discovery.resources.iter().filter(|found| is_monitored(found)).map(|found| &found.resource).collect();
@@ -156,7 +156,11 @@ async fn share(informer: Arc<dyn MetadataInformer>, resource: ApiResource, obser
     informer.on_metadata_change(Box::new(move |old, new| match (old, new) {
         (Some(old), Some(new)) if has_same_node(old, new) => {}
         (_, Some(new)) => observer.seen(GraphNode::new(&api_version, &kind, new)),
-        (old, None) => old.and_then(|old| old.uid.as_deref()).into_iter().for_each(|uid| observer.gone(uid)),
+        (old, None) => {
+            if let Some(uid) = old.and_then(|old| old.uid.as_deref()) {
+                observer.gone(uid);
+            }
+        }
     }));
     informer.metadata_synced().await;
     status.note_listed(&resource);

@@ -204,22 +204,28 @@ impl Controller {
         };
         if self.is_enabled(INGRESS_PART) {
             inputs.ingress_classes = self.ingress_classes.list().into_iter().filter(|class| is_own(class)).collect();
-            let is_ours = |ingress: &Arc<Ingress>| {
-                inputs.ingress_classes.iter().any(|class| class_of(ingress) == Some(name(&class.metadata)))
-            };
-            inputs.ingresses = self.ingresses.list().into_iter().filter(is_ours).collect();
+            inputs.ingresses = self
+                .ingresses
+                .list()
+                .into_iter()
+                .filter(|ingress| inputs.ingress_classes.iter().any(|class| class_of(ingress) == Some(name(&class.metadata))))
+                .collect();
         }
-        if let Some(version) = self.gateway_kinds.bundle_version().filter(|_| self.is_enabled(GATEWAY_API_PART)) {
+        if let Some(version) = self.gateway_kinds.bundle_version()
+            && self.is_enabled(GATEWAY_API_PART)
+        {
             inputs.bundle_version = version;
             inputs.gateway_objects = self.gateway_kinds.objects().await?;
-            let labels = |namespace: &Arc<Namespace>| {
-                (name(&namespace.metadata).to_owned(), namespace.metadata.labels.clone().unwrap_or_default())
-            };
-            inputs.namespaces = self.namespaces.list().iter().map(labels).collect();
+            inputs.namespaces = self
+                .namespaces
+                .list()
+                .iter()
+                .map(|namespace| (name(&namespace.metadata).to_owned(), namespace.metadata.labels.clone().unwrap_or_default()))
+                .collect();
         }
-        let has = |kind: &str| inputs.gateway_objects.iter().any(|object| object.kind() == kind);
+        let has_gateways = inputs.gateway_objects.iter().any(|object| object.kind() == "Gateway");
         let needs_config_maps = inputs.needs_config_maps();
-        if !inputs.ingresses.is_empty() || has("Gateway") || needs_config_maps {
+        if !inputs.ingresses.is_empty() || has_gateways || needs_config_maps {
             inputs.secrets = self.secrets.begin_pass(informers, &self.passes).await;
         }
         if needs_config_maps {

@@ -150,14 +150,6 @@ fn service(front: &Front) -> Value {
 }
 
 fn slice(front: &Front, service: &Service, family: IpFamily, nodes: &[GatewayNode]) -> Value {
-    let endpoint = |node: &GatewayNode| {
-        let address = node.addresses.iter().find(|address| IpFamily::of(**address) == family)?;
-        let mut endpoint = json!({ "addresses": [address], "nodeName": node.name, "conditions": { "ready": node.is_ready } });
-        if !node.zone.is_empty() {
-            endpoint["zone"] = node.zone.as_str().into();
-        }
-        Some(endpoint)
-    };
     let ports =
         front.ports.iter().map(|(public, internal)| json!({ "name": port_name(*public), "protocol": "TCP", "port": internal }));
     let owner = json!({ "apiVersion": "v1", "kind": "Service", "name": front.service.name, "uid": service.metadata.uid, "controller": true });
@@ -166,6 +158,15 @@ fn slice(front: &Front, service: &Service, family: IpFamily, nodes: &[GatewayNod
         "metadata": { "labels": labels, "ownerReferences": [owner] },
         "addressType": family.name(),
         "ports": ports.collect::<Value>(),
-        "endpoints": nodes.iter().filter_map(endpoint).take(MAX_NODES).collect::<Value>(),
+        "endpoints": nodes.iter().filter_map(|node| node_endpoint(family, node)).take(MAX_NODES).collect::<Value>(),
     })
+}
+
+fn node_endpoint(family: IpFamily, node: &GatewayNode) -> Option<Value> {
+    let address = node.addresses.iter().find(|address| IpFamily::of(**address) == family)?;
+    let mut endpoint = json!({ "addresses": [address], "nodeName": node.name, "conditions": { "ready": node.is_ready } });
+    if !node.zone.is_empty() {
+        endpoint["zone"] = node.zone.as_str().into();
+    }
+    Some(endpoint)
 }

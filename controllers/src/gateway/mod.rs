@@ -1,7 +1,8 @@
 //! Keeps the table of the built-in gateway, the Services in front of it, and the statuses of Ingresses and of the Gateway API.
 //! `gateway/rules/` decides what they are, and `gateway/proxy/` serves the table on each node.
 //!
-//! Each pass plans everything, and writes what differs: first the table, so that a status never promises a route that is not stored.
+//! Each pass plans everything, and writes what differs: first the table, so that a status never promises a route that is not
+//! stored.
 
 mod classes;
 mod controller;

@@ -46,7 +46,8 @@ impl<K: Watched> Named<K> {
         *self.asked.lock() = None;
         let informer = self.informer.get_or_init(|| {
             let informer: Arc<Informer<K>> = informers.get();
-            let (asked, passes) = (self.asked.clone(), passes.clone());
+            let asked = self.asked.clone();
+            let passes = passes.clone();
             informer.on_later_change(move |change| {
                 if asked.lock().as_ref().is_none_or(|asked| asked.contains(&ObjectKey::of(&**change.object()))) {
                     passes.request();

@@ -89,7 +89,9 @@ impl Controller {
     fn namespace_changed(&self, change: &Change<Namespace>) {
         let meta = &change.object().metadata;
         if is_deleting(meta) || matches!(change, Change::Deleted(_)) {
-            self.control.owners.list_in(name(meta)).iter().for_each(|job| self.queue.add(ObjectKey::of(&**job)));
+            for job in self.control.owners.list_in(name(meta)).iter() {
+                self.queue.add(ObjectKey::of(&**job));
+            }
         }
     }
 
@@ -161,7 +163,7 @@ impl Controller {
             self.recorder.event(job, kind, reason, message);
         }
         let created = self.control.create(job, plan.create.into_iter().map(|pod| pod.build(job, spec))).await;
-        let mut outcomes = vec![created.map_err(ControllerError::NotReady)];
+        let mut outcomes = vec![created.map_err(ControllerError::from)];
         for changes in plan.changes.chunks(CONCURRENT_POD_CHANGES) {
             outcomes.extend(join_all(changes.iter().map(|(pod, change)| self.change_pod(job, pod, *change))).await);
         }
@@ -171,7 +173,7 @@ impl Controller {
     async fn change_pod(&self, job: &Job, pod: &Arc<PodSummary>, change: PodChange) -> Result<(), ControllerError> {
         write_finalizer(&self.control.api(job), pod, change).await?;
         if change == PodChange::Delete {
-            self.control.delete(job, std::slice::from_ref(pod)).await.map_err(ControllerError::NotReady)?;
+            self.control.delete(job, std::slice::from_ref(pod)).await?;
         }
         Ok(())
     }

@@ -54,11 +54,14 @@ impl IndexSet {
 
 impl fmt::Display for IndexSet {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let text = |Range { start, end }: &Range<i64>| match end - start {
-            1 => start.to_string(),
-            2 => format!("{start},{}", end - 1),
-            _ => format!("{start}-{}", end - 1),
-        };
-        formatter.write_str(&self.0.iter().map(text).collect::<Vec<_>>().join(","))
+        formatter.write_str(&self.0.iter().map(range_text).collect::<Vec<_>>().join(","))
+    }
+}
+
+fn range_text(Range { start, end }: &Range<i64>) -> String {
+    match end - start {
+        1 => start.to_string(),
+        2 => format!("{start},{}", end - 1),
+        _ => format!("{start}-{}", end - 1),
     }
 }

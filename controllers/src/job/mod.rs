@@ -2,8 +2,8 @@
 //!
 //! Watches Jobs, Pods and Namespaces. Owns the Job's pods, their tracking finalizer, and the Job's status.
 //!
-//! **Invariant:** each pod is counted once, whenever it is deleted and wherever the controller stops (KEP-2307). A finished pod is
-//! first listed in `uncountedTerminatedPods`, then loses its finalizer, and is counted once the cache shows it without one.
+//! **Invariant:** each pod is counted once, whenever it is deleted and wherever the controller stops (KEP-2307). A finished pod
+//! is first listed in `uncountedTerminatedPods`, then loses its finalizer, and is counted once the cache shows it without one.
 
 mod backoff;
 pub(crate) mod conditions;

@@ -39,7 +39,9 @@ pub fn start(context: &ControllerContext, control: Arc<PodControl<Job>>) -> BoxF
 impl Orphans {
     fn job_changed(&self, change: &Change<Job>) {
         if matches!(change, Change::Deleted(_)) || terminal_condition(change.object()).is_some() {
-            self.control.pods.controlled_by(uid(&change.object().metadata)).iter().for_each(|pod| self.queue_if_orphaned(pod));
+            for pod in self.control.pods.controlled_by(uid(&change.object().metadata)).iter() {
+                self.queue_if_orphaned(pod);
+            }
         }
     }
 

@@ -61,7 +61,9 @@ pub fn plan(
     }
     if lifecycle == Lifecycle::Terminating {
         // The garbage collector decides what happens to the pods.
-        progress.tracked.iter().for_each(|pod| plan.record(progress, pod, progress.end_of(pod), PodChange::Untrack));
+        for pod in &progress.tracked {
+            plan.record(progress, pod, progress.end_of(pod), PodChange::Untrack);
+        }
     } else if let Some(verdict) = Verdict::of(progress, now) {
         plan.stop_pods(progress, &verdict);
         plan.conclude(progress, &verdict, now);
@@ -88,7 +90,7 @@ fn counted_status(progress: &Progress) -> JobStatus {
     status.terminating = Some(status_count(progress.terminating.len()));
     if progress.is_indexed() {
         // Validation lets the counter fall only while the Job is elastic.
-        let lowest = progress.status.succeeded.filter(|_| progress.spec.completions != progress.spec.parallelism);
+        let lowest = if progress.spec.completions == progress.spec.parallelism { None } else { progress.status.succeeded };
         status.succeeded = non_zero(progress.succeeded.try_into().unwrap_or(i32::MAX)).max(lowest);
         status.completed_indexes = (progress.succeeded > 0).then(|| progress.completed_indexes.to_string());
         status.failed_indexes = progress.spec.backoff_limit_per_index.map(|_| progress.failed_indexes.to_string());
@@ -105,7 +107,8 @@ impl Plan {
             }
             let uncounted = self.status.uncounted_terminated_pods.get_or_insert_default();
             let uid = uid(&pod.metadata).to_owned();
-            match end.filter(|_| progress.counts(pod)) {
+            let counted_end = if progress.counts(pod) { end } else { None };
+            match counted_end {
                 Some(PodEnd::Succeeded) if !progress.is_indexed() => uncounted.succeeded.get_or_insert_default().push(uid),
                 None | Some(PodEnd::Succeeded | PodEnd::Failed(FailureAction::Ignore)) => {}
                 Some(PodEnd::Failed(_)) => uncounted.failed.get_or_insert_default().push(uid),
@@ -152,9 +155,12 @@ impl Plan {
     /// The pods that a failed Job stops count as failed. Those that a successful one stops do not count.
     fn stop_pods(&mut self, progress: &Progress, verdict: &Verdict) {
         for pod in &progress.tracked {
-            let stopped = || verdict.is_failure().then(|| PodEnd::Failed(action_for(progress.spec, pod)));
+            let mut end = progress.end_of(pod);
+            if end.is_none() && verdict.is_failure() {
+                end = Some(PodEnd::Failed(action_for(progress.spec, pod)));
+            }
             let change = if is_active(pod) { PodChange::Delete } else { PodChange::Untrack };
-            self.record(progress, pod, progress.end_of(pod).or_else(stopped), change);
+            self.record(progress, pod, end, change);
         }
         self.change_all(progress.active.iter().copied().filter(|pod| !is_tracked(pod)), PodChange::Delete);
     }

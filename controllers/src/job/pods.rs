@@ -112,7 +112,7 @@ pub fn index_of(pod: &PodSummary) -> Option<i64> {
     number(pod, INDEX)
 }
 
-/// Those of the init containers come last.
+/// The init containers come last.
 pub fn container_statuses(pod: &PodSummary) -> impl Iterator<Item = &ContainerStatusSummary> {
     pod.status.iter().flat_map(|status| status.container_statuses.iter().chain(&status.init_container_statuses).flatten())
 }

@@ -29,7 +29,7 @@ pub struct Progress<'a> {
     pub terminating: Vec<&'a Arc<PodSummary>>,
     /// The pods with the tracking finalizer.
     pub tracked: Vec<&'a Arc<PodSummary>>,
-    /// Those of them that have ended and that count.
+    /// The tracked pods that have ended and that count.
     pub ended: Vec<(&'a PodSummary, PodEnd)>,
     /// The UIDs in `uncountedTerminatedPods`.
     pub listed: HashSet<&'a str>,

@@ -42,9 +42,10 @@ pub fn surplus(progress: &Progress, now: Timestamp) -> Vec<Arc<PodSummary>> {
 
 /// The pods to create now, and when the next one may be created that has to wait.
 pub fn missing(progress: &Progress, backoff: &Backoff, now: Timestamp) -> (Vec<NewPod>, Option<Timestamp>) {
-    let present = progress.active.iter().chain(progress.terminating.iter().filter(|_| progress.waits_for_terminating()));
+    let awaited = if progress.waits_for_terminating() { progress.terminating.as_slice() } else { &[] };
+    let present = progress.active.iter().chain(awaited);
     let room = wanted_active(progress).saturating_sub(present.clone().count()).min(BURST_PODS);
-    let retry_time = backoff.job_retry_time().filter(|_| progress.spec.backoff_limit_per_index.is_none());
+    let retry_time = if progress.spec.backoff_limit_per_index.is_none() { backoff.job_retry_time() } else { None };
     if retry_time > Some(now) {
         return (Vec::new(), retry_time);
     }

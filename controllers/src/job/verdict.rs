@@ -54,8 +54,11 @@ impl Verdict {
 
 /// The end of `activeDeadlineSeconds`. The time starts again when the Job is resumed.
 pub fn deadline(progress: &Progress, now: Timestamp) -> Option<Timestamp> {
-    let seconds = progress.spec.active_deadline_seconds.filter(|_| !progress.is_suspended())?;
-    let start = progress.status.start_time.as_ref().filter(|_| find_true(progress.status, SUSPENDED).is_none());
+    if progress.is_suspended() {
+        return None;
+    }
+    let seconds = progress.spec.active_deadline_seconds?;
+    let start = if find_true(progress.status, SUSPENDED).is_none() { progress.status.start_time.as_ref() } else { None };
     Some(plus_seconds(start.map_or(now, |start| start.0), seconds))
 }
 

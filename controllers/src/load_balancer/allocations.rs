@@ -8,11 +8,13 @@ use std::{
 use trireme_controlloop::ObjectKey;
 use trireme_primitives::ip_family::IpFamily;
 
-use super::requested::{AddressRequest, FamilyPolicy, Usage};
+use super::requested::{AddressRequest, AddressRequestError, FamilyPolicy, Usage};
 use crate::common::address_pool::{AddressPool, DEFAULT_POOL};
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AllocationError {
+    #[error(transparent)]
+    InvalidRequest(#[from] AddressRequestError),
     #[error("the pool has no free {0} address")]
     Exhausted(IpFamily),
     #[error("the pool has no {0} addresses")]
@@ -81,14 +83,18 @@ impl Allocations {
         node_addresses: &BTreeSet<IpAddr>,
     ) -> Result<Vec<IpAddr>, AllocationError> {
         let pool = request.pool.as_ref().map_or_else(|| self.pool.clone(), |name| self.pool.named(name));
-        if let Some(name) = request.pool.as_ref().filter(|_| pool.is_empty()) {
+        if let Some(name) = request.pool.as_ref()
+            && pool.is_empty()
+        {
             return Err(AllocationError::NoSuchPool(name.clone()));
         }
         let attempt = Attempt { allocations: self, service, request, pool, node_addresses };
         let addresses = if request.addresses.is_empty() {
             attempt.choose(current)?
         } else {
-            request.addresses.iter().try_for_each(|address| attempt.check(*address))?;
+            for address in &request.addresses {
+                attempt.check(*address)?;
+            }
             request.addresses.clone()
         };
         self.release(service);
@@ -131,11 +137,12 @@ impl Attempt<'_> {
     fn choose(&self, current: &[IpAddr]) -> Result<Vec<IpAddr>, AllocationError> {
         let default = self.pool.named(DEFAULT_POOL);
         let pool = if default.is_empty() { &self.pool } else { &default };
-        let in_use = self.allocations.owners.keys().filter(|_| self.request.usage.sharing_key.is_some());
+        let shareable =
+            if self.request.usage.sharing_key.is_some() { self.allocations.owners.keys() } else { Default::default() };
         let mut chosen = Vec::new();
         let mut failure = None;
         for family in &self.request.families {
-            let mut preferred = current.iter().chain(in_use.clone()).copied();
+            let mut preferred = current.iter().chain(shareable.clone()).copied();
             let kept = preferred.find(|address| IpFamily::of(*address) == *family && self.check(*address).is_ok());
             match kept.or_else(|| pool.first_free(*family, |address| self.check(address).is_err())) {
                 Some(address) => chosen.push(address),

@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{common::placed::FollowPlacements, context::ControllerContext};
 
-/// The controller's name in logs and events, as that of the cloud providers' controllers.
+/// The controller's name in logs and events. Kubernetes' cloud controller manager uses the same name.
 pub const NAME: &str = "service-controller";
 
 /// Keeps a Service until its load balancer is cleaned up.
@@ -79,12 +79,14 @@ fn is_managed(service: &Service) -> bool {
 }
 
 fn ingress_of(addresses: &[IpAddr]) -> Vec<LoadBalancerIngress> {
-    let one = |address: &IpAddr| LoadBalancerIngress {
-        ip: Some(address.to_string()),
-        ip_mode: Some("VIP".to_owned()),
-        ..LoadBalancerIngress::default()
-    };
-    addresses.iter().map(one).collect()
+    addresses
+        .iter()
+        .map(|address| LoadBalancerIngress {
+            ip: Some(address.to_string()),
+            ip_mode: Some("VIP".to_owned()),
+            ..LoadBalancerIngress::default()
+        })
+        .collect()
 }
 
 impl Controller {
@@ -117,10 +119,10 @@ impl Controller {
         // Before the attempt, so that an address that becomes free meanwhile wakes this Service.
         self.waiting.lock().insert(key.clone());
         let before = self.allocations.lock().share_of(key);
-        let assigned = AddressRequest::of(service).and_then(|request| {
-            let assigned = self.allocations.lock().assign(key, &request, &current, &node_addresses);
-            assigned.map_err(|error| error.to_string())
-        });
+        let assigned = match AddressRequest::of(service) {
+            Ok(request) => self.allocations.lock().assign(key, &request, &current, &node_addresses),
+            Err(error) => Err(error.into()),
+        };
         let addresses = match assigned {
             Ok(addresses) => addresses,
             Err(why) => {
@@ -260,7 +262,7 @@ mod tests {
     async fn services_get_an_address_and_give_it_back() {
         let api = FakeApi::default();
         api.add(node("node-1", json!({"status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.1"}]}})));
-        // Two Services have addresses already, one of them that of the other.
+        // Two Services have addresses already, and one of them has the other's address.
         let status = json!({"status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.3"}]}}});
         let created = |time: &str| json!({"metadata": {"creationTimestamp": time}});
         api.put(with(balancer("older", status.clone()), created("2026-01-01T00:00:01Z")));

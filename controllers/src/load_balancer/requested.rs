@@ -62,8 +62,13 @@ impl Usage {
         if let Some((protocol, port)) = self.ports.intersection(&other.ports).next() {
             return Some(format!(", which uses {protocol} port {port} too"));
         }
-        let needs_other_nodes = self.local_pods.as_ref().zip(other.local_pods.as_ref()).is_some_and(|(own, other)| own != other);
-        needs_other_nodes.then(|| ", which has externalTrafficPolicy: Local and selects other pods".to_owned())
+        if let Some(own_pods) = &self.local_pods
+            && let Some(other_pods) = &other.local_pods
+            && own_pods != other_pods
+        {
+            return Some(", which has externalTrafficPolicy: Local and selects other pods".to_owned());
+        }
+        None
     }
 }
 
@@ -74,19 +79,29 @@ pub enum FamilyPolicy {
     AsAvailable,
 }
 
+/// A mistake in the addresses that the user has chosen.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AddressRequestError {
+    #[error("{0:?} is not an IP address")]
+    NotAnAddress(String),
+    #[error("a Service can have only one {0} address")]
+    RepeatedFamily(IpFamily),
+}
+
 impl AddressRequest {
     /// # Errors
     /// When the user has chosen something that is no address, or two addresses of one family.
-    pub fn of(service: &Service) -> Result<Self, String> {
+    pub fn of(service: &Service) -> Result<Self, AddressRequestError> {
         let spec = service.spec.as_ref();
         let chosen = annotation(&service.metadata, REQUESTED_ADDRESSES).or(metallb_annotation(service, "loadBalancerIPs"));
         let chosen = chosen.or(spec.and_then(|spec| spec.load_balancer_ip.as_deref())).unwrap_or_default();
         let chosen = chosen.split(',').map(str::trim).filter(|text| !text.is_empty());
-        let addresses = chosen.map(|text| text.parse().map_err(|_| format!("{text:?} is not an IP address")));
+        let addresses = chosen.map(|text| text.parse().map_err(|_| AddressRequestError::NotAnAddress(text.to_owned())));
         let addresses: Vec<IpAddr> = addresses.collect::<Result<_, _>>()?;
-        let count = |family| addresses.iter().filter(|address| IpFamily::of(**address) == family).count();
-        if let Some(family) = IpFamily::ALL.into_iter().find(|family| count(*family) > 1) {
-            return Err(format!("a Service can have only one {family} address"));
+        for family in IpFamily::ALL {
+            if addresses.iter().filter(|address| IpFamily::of(**address) == family).count() > 1 {
+                return Err(AddressRequestError::RepeatedFamily(family));
+            }
         }
         let prefers_two = spec.and_then(|spec| spec.ip_family_policy.as_deref()) == Some("PreferDualStack");
         Ok(Self {
@@ -101,10 +116,8 @@ impl AddressRequest {
 
 /// Whether the Service wants a load balancer of this controller.
 pub fn wants_load_balancer(service: &Service) -> bool {
-    let wants = |spec: &k8s_openapi::api::core::v1::ServiceSpec| {
-        spec.type_.as_deref() == Some("LoadBalancer") && spec.load_balancer_class.is_none()
-    };
-    service.spec.as_ref().is_some_and(wants) && !is_deleting(&service.metadata)
+    let Some(spec) = &service.spec else { return false };
+    spec.type_.as_deref() == Some("LoadBalancer") && spec.load_balancer_class.is_none() && !is_deleting(&service.metadata)
 }
 
 /// The addresses in the status of the Service.
@@ -130,6 +143,7 @@ mod tests {
                 "spec": {"loadBalancerIP": field, "ipFamilies": ["IPv4"]}});
             AddressRequest::of(&serde_json::from_value(service).unwrap())
                 .map(|request| request.addresses.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(" "))
+                .map_err(|error| error.to_string())
         };
         assert_eq!(request(None, ""), Ok(String::new()));
         assert_eq!(request(None, "192.0.2.1"), Ok("192.0.2.1".to_owned()));

@@ -46,7 +46,7 @@ pub fn default_class() -> StorageClass {
 
 /// The directory in which the node keeps volumes, if the class may use the node.
 fn directory<'a>(node: &'a Node, class: &StorageClass) -> Option<&'a str> {
-    annotation(&node.metadata, DIRECTORY).filter(|_| class.allows_node(node.labels()))
+    if class.allows_node(node.labels()) { annotation(&node.metadata, DIRECTORY) } else { None }
 }
 
 fn takes_any_pod(node: &Node) -> bool {
@@ -57,8 +57,8 @@ fn takes_any_pod(node: &Node) -> bool {
         && node.spec.as_ref().is_none_or(|spec| spec.unschedulable != Some(true))
 }
 
-/// The node for a claim that does not wait for a pod. A StatefulSet names its claims `TEMPLATE-SET-ORDINAL`: those of one member
-/// get the same node, and those of the next member the next node.
+/// The node for a claim that does not wait for a pod. A StatefulSet names its claims `TEMPLATE-SET-ORDINAL`: the claims of one
+/// member get the same node, and the next member's claims get the next node.
 pub fn choose_node(claim: &Claim, class: &StorageClass, mut nodes: Vec<Arc<Node>>) -> Option<Arc<Node>> {
     nodes.retain(|node| directory(node, class).is_some() && takes_any_pod(node));
     let name = name(&claim.metadata);
@@ -131,14 +131,15 @@ fn set_capacity(spec: &mut PersistentVolumeSpec, claim: &Claim) {
 /// The name counts, because a stolen node can give itself the hostname of another. The label is for kube-scheduler, which
 /// ignores names in the affinity of a volume.
 fn affinity_to(node: &Node) -> VolumeNodeAffinity {
-    let equals = |key: &str, value: &String| {
-        vec![NodeSelectorRequirement { key: key.to_owned(), operator: "In".to_owned(), values: Some(vec![value.clone()]) }]
-    };
     let term = NodeSelectorTerm {
-        match_expressions: node.labels().get(HOSTNAME_LABEL).map(|hostname| equals(HOSTNAME_LABEL, hostname)),
-        match_fields: Some(equals("metadata.name", &node.name_any())),
+        match_expressions: node.labels().get(HOSTNAME_LABEL).map(|hostname| require_equal(HOSTNAME_LABEL, hostname)),
+        match_fields: Some(require_equal("metadata.name", &node.name_any())),
     };
     VolumeNodeAffinity { required: Some(NodeSelector { node_selector_terms: vec![term] }) }
+}
+
+fn require_equal(key: &str, value: &str) -> Vec<NodeSelectorRequirement> {
+    vec![NodeSelectorRequirement { key: key.to_owned(), operator: "In".to_owned(), values: Some(vec![value.to_owned()]) }]
 }
 
 /// A directory has no size of its own, so the node has nothing to do.

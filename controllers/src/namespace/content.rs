@@ -41,11 +41,10 @@ pub async fn delete_all(client: &Client, namespace: &str, discovery: &Discovery)
         discovery_failures: discovery.failures.iter().map(|(version, failure)| format!("{version}: {failure}")).collect(),
         ..DeletionReport::default()
     };
-    let deletable = |found: &&Discovered| found.scope == Scope::Namespaced && found.supports("delete") && found.supports("list");
     let (pods, others): (Vec<&Discovered>, Vec<&Discovered>) = discovery
         .resources
         .iter()
-        .filter(deletable)
+        .filter(|found| found.scope == Scope::Namespaced && found.supports("delete") && found.supports("list"))
         // This group is another view of the core group's events.
         .filter(|found| found.resource.group != "events.k8s.io")
         .partition(|found| found.resource.group.is_empty() && found.resource.plural == "pods");

@@ -82,7 +82,9 @@ impl Controller {
         let is_switched = had_none != policies.is_empty();
         drop(policies);
         if is_switched {
-            self.pods_by_node.lock().keys().for_each(|node| self.queue.add(node.clone()));
+            for node in self.pods_by_node.lock().keys() {
+                self.queue.add(node.clone());
+            }
         }
         if is_too_large(change.object()) && !matches!(change, Change::Deleted(_)) {
             let message = format!(
@@ -135,7 +137,8 @@ impl Controller {
 
     async fn reconcile(&self, node: &str) -> Result<Next, ControllerError> {
         let has_policies = !self.policies.lock().is_empty();
-        let keys = self.pods_by_node.lock().get(node).filter(|_| has_policies).cloned().unwrap_or_default();
+        let keys =
+            if has_policies { self.pods_by_node.lock().get(node).cloned().unwrap_or_default() } else { Default::default() };
         let Groups { listed, left_out } = groups(keys.iter().filter_map(|key| self.pods.get(key)).collect());
         for pod in left_out {
             let message = format!(

@@ -80,14 +80,20 @@ impl Controller {
         }
         let mut allocators = self.allocators.lock();
         for cidr in texts.into_iter().filter_map(|text| text.parse().ok()) {
-            allocators.iter_mut().for_each(|allocator| allocator.occupy(name(&node.metadata), cidr));
+            for allocator in allocators.iter_mut() {
+                allocator.occupy(name(&node.metadata), cidr);
+            }
         }
     }
 
     fn release(&self, node: &str) {
-        self.allocators.lock().iter_mut().for_each(|allocator| allocator.release(node));
+        for allocator in self.allocators.lock().iter_mut() {
+            allocator.release(node);
+        }
         let waiting = std::mem::take(&mut *self.waiting.lock());
-        waiting.into_iter().for_each(|name| self.queue.add(ObjectKey::new("", name)));
+        for name in waiting {
+            self.queue.add(ObjectKey::new("", name));
+        }
     }
 
     /// Allocates a subnet of each range, or of none if one of them is full.
@@ -95,7 +101,9 @@ impl Controller {
         let mut allocators = self.allocators.lock();
         let allocated: Option<Vec<IpCidr>> = allocators.iter_mut().map(|allocator| allocator.allocate(node)).collect();
         if allocated.is_none() {
-            allocators.iter_mut().for_each(|allocator| allocator.release(node));
+            for allocator in allocators.iter_mut() {
+                allocator.release(node);
+            }
             self.waiting.lock().insert(node.to_owned());
         }
         Some(allocated?.iter().map(ToString::to_string).collect())

@@ -37,8 +37,8 @@ impl Heartbeat {
         }
     }
 
-    /// Replaces the heartbeat by the current one. Any difference shows that the node is alive. If there is one, returns how long the node
-    /// was silent before.
+    /// Replaces the heartbeat by the current one. Any difference shows that the node is alive. If there is one, returns how long
+    /// the node was silent before.
     pub fn update(&mut self, current: Heartbeat) -> Option<Duration> {
         let same = (&self.uid, self.status_at, self.lease_at) == (&current.uid, current.status_at, current.lease_at);
         let seen = if same { self.seen } else { current.seen };

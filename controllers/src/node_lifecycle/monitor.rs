@@ -70,7 +70,8 @@ pub struct MonitorState {
     zones: Zones,
     /// Nodes that may get the taint that evicts their pods.
     evictable: HashSet<String>,
-    /// No node of several zones has been heard for a while. It is more likely that the masters are cut off than that all pods are gone.
+    /// No node of several zones has been heard for a while. It is more likely that the masters are cut off than that all pods are
+    /// gone.
     is_every_zone_silent: bool,
 }
 
@@ -125,7 +126,9 @@ impl Monitor {
     fn extend_heartbeats(&self, gap: Duration) {
         if gap > self.period() * 2 {
             warn!(?gap, "the node monitor did not run for a while; extending the grace period of all nodes");
-            self.state.lock().heartbeats.values_mut().for_each(|heartbeat| heartbeat.seen += gap);
+            for heartbeat in self.state.lock().heartbeats.values_mut() {
+                heartbeat.seen += gap;
+            }
         }
     }
 
@@ -136,8 +139,8 @@ impl Monitor {
         next
     }
 
-    /// Returns the names of the nodes whose grace period has ended. Probes can make a node Unknown earlier, but its pods stay ready for
-    /// as long as they would in Kubernetes: operators start the failover of a database when its pod is not ready.
+    /// Returns the names of the nodes whose grace period has ended. Probes can make a node Unknown earlier, but its pods stay
+    /// ready for as long as they would in Kubernetes: operators start the failover of a database when its pod is not ready.
     async fn check_heartbeats(&self, now: Instant) -> HashSet<String> {
         let nodes = self.nodes.list();
         let unresponsive = self.update_heartbeats(&nodes, now);
@@ -181,10 +184,16 @@ impl Monitor {
             let nodes = unreachable.borrow_and_update().clone();
             for node in &nodes {
                 let pods = if unreachable.borrow().contains(node) { self.index.pods(node) } else { Vec::new() };
-                let is_due = |pod: &&PodSummary| pod_status::is_ready(pod) && !self.held.is_kept_ready(uid(&pod.metadata));
-                let ready: Vec<&PodSummary> = pods.iter().map(|pod| &**pod).filter(is_due).collect();
-                let mark = |pod| mark_not_ready(&self.client, &self.recorder, pod, self.clock.now());
-                futures::stream::iter(ready).for_each_concurrent(CONCURRENT_REQUESTS, mark).await;
+                let ready: Vec<&PodSummary> = pods
+                    .iter()
+                    .map(|pod| &**pod)
+                    .filter(|pod| pod_status::is_ready(pod) && !self.held.is_kept_ready(uid(&pod.metadata)))
+                    .collect();
+                futures::stream::iter(ready)
+                    .for_each_concurrent(CONCURRENT_REQUESTS, |pod| {
+                        mark_not_ready(&self.client, &self.recorder, pod, self.clock.now())
+                    })
+                    .await;
             }
         }
     }
@@ -243,7 +252,11 @@ impl Monitor {
                     self.queue.add(ObjectKey::of(&**node));
                 }
             }
-            ClusterHealth::Recovered => state.heartbeats.values_mut().for_each(|heartbeat| heartbeat.seen = now),
+            ClusterHealth::Recovered => {
+                for heartbeat in state.heartbeats.values_mut() {
+                    heartbeat.seen = now;
+                }
+            }
             ClusterHealth::SomeReady => {
                 // A node that stopped just now is queued when its condition shows it.
                 for node in nodes.iter().filter(|node| !is_evicting(node) && reports_not_ready(node)) {

@@ -1,5 +1,6 @@
-//! Notices that the heartbeats of many nodes come late. The masters or the network are then overloaded, and a silent node probably works
-//! too. Calling it unreachable would take its pods out of their Services, and the writes for that would add to the load.
+//! Notices that the heartbeats of many nodes come late. The masters or the network are then overloaded, and a silent node
+//! probably works too. Calling it unreachable would take its pods out of their Services, and the writes for that would add to the
+//! load.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -19,7 +20,8 @@ pub struct Overload {
     is_present: bool,
 }
 
-/// Whether a heartbeat after this pause is late. Nodes renew a Lease four times in its duration, which may exceed the grace period.
+/// Whether a heartbeat after this pause is late. Nodes renew a Lease four times in its duration, which may exceed the grace
+/// period.
 pub fn is_late(pause: Duration, lease: Option<&Lease>, grace: Duration) -> bool {
     let seconds = lease.and_then(|lease| u64::try_from(lease.spec.as_ref()?.lease_duration_seconds?).ok());
     seconds.is_some_and(|seconds| pause > grace.max(Duration::from_secs(seconds)) / 2)

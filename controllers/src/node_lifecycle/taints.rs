@@ -26,7 +26,7 @@ const BY_CONDITION: [(&str, &str, &str); 6] = [
 /// Whether a node that is not ready may get the taint that evicts its pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Eviction {
-    /// It waits for its turn in its zone.
+    /// The node waits in its zone's rate-limited queue.
     Waiting,
     /// Its zone's rate allows it.
     Permitted,
@@ -80,10 +80,16 @@ fn is_managed(node: &Node, taint: &Taint) -> bool {
 }
 
 fn no_schedule(node: &Node) -> Vec<(&'static str, &'static str)> {
-    let holds = |type_, status| condition(node, type_).is_some_and(|condition| condition.status == status);
-    let by_condition = BY_CONDITION.iter().filter(|(type_, status, _)| holds(type_, *status)).map(|(_, _, key)| *key);
-    let unschedulable = node.spec.as_ref().is_some_and(|spec| spec.unschedulable == Some(true)).then_some(UNSCHEDULABLE);
-    by_condition.chain(unschedulable).map(|key| (key, "NoSchedule")).collect()
+    let mut taints = Vec::new();
+    for (type_, status, key) in BY_CONDITION {
+        if condition(node, type_).is_some_and(|condition| condition.status == status) {
+            taints.push((key, "NoSchedule"));
+        }
+    }
+    if node.spec.as_ref().is_some_and(|spec| spec.unschedulable == Some(true)) {
+        taints.push((UNSCHEDULABLE, "NoSchedule"));
+    }
+    taints
 }
 
 /// The evicting taint for a node that is not ready. If the node has the wrong one of the two, it gets the right one at once.

@@ -18,8 +18,8 @@ pub enum TolerationTime {
 pub fn toleration_time(taints: &[Taint], tolerations: &[Toleration]) -> TolerationTime {
     let mut shortest = TolerationTime::Unlimited;
     for taint in taints.iter().filter(|taint| taint.effect == "NoExecute").filter_map(nodes::Taint::new) {
-        let matches = |each: &&Toleration| nodes::Toleration::new(each).is_some_and(|parsed| parsed.tolerates(&taint));
-        let Some(used) = tolerations.iter().find(matches) else {
+        let used = tolerations.iter().find(|each| nodes::Toleration::new(each).is_some_and(|parsed| parsed.tolerates(&taint)));
+        let Some(used) = used else {
             return TolerationTime::Limited(Duration::ZERO);
         };
         if let Some(seconds) = used.toleration_seconds {

@@ -15,8 +15,11 @@ pub type ZoneKey = (String, String);
 
 /// The zone of a node by its well-known labels.
 pub fn zone_of(node: &Node) -> ZoneKey {
-    let label = |key: &str| node.metadata.labels.as_ref().and_then(|labels| labels.get(key)).cloned().unwrap_or_default();
-    (label("topology.kubernetes.io/region"), label("topology.kubernetes.io/zone"))
+    (label_or_empty(node, "topology.kubernetes.io/region"), label_or_empty(node, "topology.kubernetes.io/zone"))
+}
+
+fn label_or_empty(node: &Node, key: &str) -> String {
+    node.metadata.labels.as_ref().and_then(|labels| labels.get(key)).cloned().unwrap_or_default()
 }
 
 /// How many nodes may be evicted in a second.
@@ -152,7 +155,9 @@ impl Zones {
         }
         match (none_was_ready, self.none_is_ready()) {
             (_, true) => {
-                self.zones.values_mut().for_each(|zone| zone.waiting.clear());
+                for zone in self.zones.values_mut() {
+                    zone.waiting.clear();
+                }
                 ClusterHealth::NoneReady
             }
             (true, false) => ClusterHealth::Recovered,
@@ -171,7 +176,9 @@ impl Zones {
 
     /// Removes a node that is ready again or was deleted.
     pub fn dequeue(&mut self, node: &str) {
-        self.zones.values_mut().for_each(|zone| zone.waiting.retain(|waiting| waiting != node));
+        for zone in self.zones.values_mut() {
+            zone.waiting.retain(|waiting| waiting != node);
+        }
     }
 
     /// The nodes that may be evicted now.

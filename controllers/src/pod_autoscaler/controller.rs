@@ -19,6 +19,7 @@ use trireme_placement::pod_summary::PodSummary;
 use trireme_primitives::selector::LabelSelector;
 
 use super::{
+    error::MetricError,
     history::History,
     metric::Metric,
     plan::{Plan, SelectorProblem},
@@ -120,7 +121,7 @@ impl Controller {
             }
             Err(why) => {
                 self.selectors.lock().remove(key);
-                plan.failed_to_get_scale(why);
+                plan.failed_to_get_scale(&why);
             }
         }
         if scaler.status.as_ref() == Some(&plan.status) { Ok(()) } else { self.write_status(&mut scaler, plan).await }
@@ -142,7 +143,7 @@ impl Controller {
             let measured = if started.elapsed() < METRICS_TIMEOUT {
                 self.requests.measure(&key.namespace, &selector, metric.source).await
             } else {
-                Err("the other metrics took too long".to_owned())
+                Err(MetricError::TimedOut)
             };
             proposals
                 .push((metric, measured.and_then(|measured| workload.propose(&metric, &measured, self.context.clock.now()))));

@@ -1,7 +1,7 @@
 //! The recent recommendations and changes of one autoscaler, and the limits that `spec.behavior` makes of them.
 
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::autoscaling::v2::{HPAScalingPolicy, HPAScalingRules, HorizontalPodAutoscalerBehavior as Behavior};
+use k8s_openapi::api::autoscaling::v2::{HPAScalingRules, HorizontalPodAutoscalerBehavior as Behavior};
 
 /// Kubernetes' `--horizontal-pod-autoscaler-downscale-stabilization`.
 const DEFAULT_DOWN_WINDOW_SECONDS: i32 = 300;
@@ -20,13 +20,15 @@ struct Timeline(Vec<(Timestamp, i32)>);
 
 impl Timeline {
     fn within(&self, seconds: i32, now: Timestamp) -> impl Iterator<Item = i32> {
-        let is_recent = move |time: Timestamp| now.duration_since(time) < SignedDuration::from_secs(seconds.into());
-        self.0.iter().rev().map_while(move |(time, replicas)| is_recent(*time).then_some(*replicas))
+        let window = SignedDuration::from_secs(seconds.into());
+        self.0.iter().rev().take_while(move |(time, _)| now.duration_since(*time) < window).map(|(_, replicas)| *replicas)
     }
 
     fn add(&mut self, replicas: i32, kept_seconds: i32, now: Timestamp) {
         // After the clock was set back, entries from the future would block all scaling.
-        self.0.iter_mut().for_each(|(time, _)| *time = now.min(*time));
+        for (time, _) in &mut self.0 {
+            *time = now.min(*time);
+        }
         self.0.drain(..self.0.len() - self.within(kept_seconds, now).count());
         self.0.push((now, replicas));
     }
@@ -64,15 +66,14 @@ impl History {
 
     /// By how many replicas the workload may still change in the direction of `sign`.
     fn allowance(&self, rules: &HPAScalingRules, sign: i64, current: i32, now: Timestamp) -> i32 {
-        let of_policy = |policy: &HPAScalingPolicy| {
+        let allowances = rules.policies.iter().flatten().map(|policy| {
             let added: i64 = self.changes.within(policy.period_seconds, now).map(i64::from).sum();
             // At least one, unlike in Kubernetes. Otherwise a policy in percent would keep a workload at zero.
             let at_start = (i64::from(current) - added).clamp(1, i32::MAX.into());
             let value = i64::from(policy.value);
             let step = if policy.type_ == "Pods" { value } else { (at_start * value + 99) / 100 };
             step - sign * added
-        };
-        let allowances = rules.policies.iter().flatten().map(of_policy);
+        });
         let selected = match rules.select_policy.as_deref() {
             Some("Disabled") => None,
             Some("Min") => allowances.min(),

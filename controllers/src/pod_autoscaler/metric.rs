@@ -12,6 +12,8 @@ use k8s_openapi::{
 };
 use trireme_primitives::quantity::{Format, Quantity};
 
+use super::error::MetricError;
+
 #[derive(Clone, Copy)]
 pub struct Metric<'a> {
     pub source: Source<'a>,
@@ -34,7 +36,7 @@ pub enum TargetValue {
     Value(i64),
 }
 
-/// What a metrics API has answered.
+/// What a metrics API has returned.
 pub enum Measured {
     /// By the name of the pod.
     PerPod(HashMap<String, PodSample>),
@@ -92,7 +94,7 @@ impl<'a> Metric<'a> {
     }
 
     /// The reason and the message of the event for a metric that gives no replica count.
-    pub fn failure(&self, why: &str) -> (&'static str, String) {
+    pub fn failure(&self, why: &MetricError) -> (&'static str, String) {
         match self.source {
             Source::Resource { name, container } => {
                 let reason = if container.is_some() { "FailedGetContainerResourceMetric" } else { "FailedGetResourceMetric" };
@@ -114,25 +116,29 @@ impl<'a> Metric<'a> {
     }
 
     pub fn status(&self, current: MetricValueStatus) -> MetricStatus {
-        let of_type = |name: &str| MetricStatus { type_: name.to_owned(), ..MetricStatus::default() };
         match self.source {
             Source::Resource { name, container: None } => {
-                MetricStatus { resource: Some(ResourceMetricStatus { name: name.into(), current }), ..of_type("Resource") }
+                MetricStatus { resource: Some(ResourceMetricStatus { name: name.into(), current }), ..status_of_type("Resource") }
             }
             Source::Resource { name, container: Some(container) } => {
                 let status = ContainerResourceMetricStatus { name: name.into(), container: container.into(), current };
-                MetricStatus { container_resource: Some(status), ..of_type("ContainerResource") }
+                MetricStatus { container_resource: Some(status), ..status_of_type("ContainerResource") }
             }
             Source::Pods(metric) => {
-                MetricStatus { pods: Some(PodsMetricStatus { metric: metric.clone(), current }), ..of_type("Pods") }
+                MetricStatus { pods: Some(PodsMetricStatus { metric: metric.clone(), current }), ..status_of_type("Pods") }
             }
             Source::Object(metric, object) => {
                 let status = ObjectMetricStatus { metric: metric.clone(), described_object: object.clone(), current };
-                MetricStatus { object: Some(status), ..of_type("Object") }
+                MetricStatus { object: Some(status), ..status_of_type("Object") }
             }
-            Source::External(metric) => {
-                MetricStatus { external: Some(ExternalMetricStatus { metric: metric.clone(), current }), ..of_type("External") }
-            }
+            Source::External(metric) => MetricStatus {
+                external: Some(ExternalMetricStatus { metric: metric.clone(), current }),
+                ..status_of_type("External")
+            },
         }
     }
+}
+
+fn status_of_type(name: &str) -> MetricStatus {
+    MetricStatus { type_: name.to_owned(), ..MetricStatus::default() }
 }

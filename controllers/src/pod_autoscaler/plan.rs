@@ -9,7 +9,12 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::Time,
 };
 
-use super::{history::History, metric::Metric, proposal::Proposal};
+use super::{
+    error::{MetricError, RequestError},
+    history::History,
+    metric::Metric,
+    proposal::Proposal,
+};
 
 const ABLE: &str = "AbleToScale";
 const ACTIVE: &str = "ScalingActive";
@@ -86,7 +91,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Follows the metric that needs the most replicas. While one metric fails, the others can only scale up.
-    pub fn follow_metrics(&mut self, proposals: Vec<(Metric, Result<Proposal, String>)>, history: &mut History) {
+    pub fn follow_metrics(&mut self, proposals: Vec<(Metric, Result<Proposal, MetricError>)>, history: &mut History) {
         let statuses = proposals.iter().map(|(metric, result)| result.as_ref().map(|found| metric.status(found.current.clone())));
         self.status.current_metrics = Some(statuses.map(Result::unwrap_or_default).collect());
         let failures: Vec<_> =
@@ -147,16 +152,16 @@ impl<'a> Plan<'a> {
         self.leave_zero(replicas);
     }
 
-    pub fn failed_to_rescale(&mut self, rescale: &Rescale, why: &str) {
+    pub fn failed_to_rescale(&mut self, rescale: &Rescale, why: &RequestError) {
         let message = format!("the HPA controller was unable to update the target scale: {why}");
         self.set_condition(["FailedUpdateScale", ABLE, "False", &message]);
         self.warnings.push(("FailedRescale", format!("{}; error: {why}", rescale.message)));
     }
 
-    pub fn failed_to_get_scale(&mut self, why: String) {
+    pub fn failed_to_get_scale(&mut self, why: &RequestError) {
         let message = format!("the HPA controller was unable to get the target's current scale: {why}");
         self.set_condition(["FailedGetScale", ABLE, "False", &message]);
-        self.warnings.push(("FailedGetScale", why));
+        self.warnings.push(("FailedGetScale", why.to_string()));
     }
 
     pub fn refuse_selector(&mut self, problem: SelectorProblem) {

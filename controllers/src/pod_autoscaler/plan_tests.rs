@@ -7,6 +7,7 @@ use k8s_openapi::api::autoscaling::v2::{HorizontalPodAutoscaler, MetricSpec};
 use serde_json::{Value, from_value, json};
 
 use super::{
+    error::MetricError,
     history::History,
     metric::{Measured, Metric, PodSample},
     plan::Plan,
@@ -59,7 +60,7 @@ fn workload(replicas: i32, words: &str) -> (Workload, Measured) {
     (Workload { replicas, existing: replicas, pods, tolerated }, Measured::PerPod(samples))
 }
 
-fn propose(workload: &Workload, spec: &Value, measured: &Measured) -> Result<i32, String> {
+fn propose(workload: &Workload, spec: &Value, measured: &Measured) -> Result<i32, MetricError> {
     let spec: MetricSpec = from_value(spec.clone()).unwrap();
     workload.propose(&Metric::of(&spec).unwrap(), measured, at(0)).map(|proposal| proposal.replicas)
 }
@@ -94,7 +95,8 @@ fn metrics_of_pods_give_a_replica_count() {
         (custom, 4, "0 0 0 ?", Ok(1)),
     ] {
         let (workload, measured) = workload(replicas, pods);
-        assert_eq!(propose(&workload, metric, &measured), expected.map_err(str::to_owned), "{metric} {pods}");
+        let proposed = propose(&workload, metric, &measured).map_err(|error| error.to_string());
+        assert_eq!(proposed, expected.map_err(str::to_owned), "{metric} {pods}");
     }
 }
 
@@ -112,7 +114,7 @@ fn the_metric_of_an_object_gives_a_replica_count() {
     ] {
         let metric = json!({"object": {"target": {"type": target, "value": "10m", "averageValue": "10m"}}});
         let proposed = propose(&workload(replicas, pods).0, &metric, &Measured::Total(total));
-        assert_eq!(proposed, Ok(expected), "{target} {replicas} {total}");
+        assert_eq!(proposed.unwrap(), expected, "{target} {replicas} {total}");
     }
 }
 
@@ -123,8 +125,9 @@ fn assert_passes(spec: Value, mut replicas: i32, passes: &[(i64, &str, i32, &str
     let metric: MetricSpec = from_value(json!({"external": {}})).unwrap();
     for &(second, proposals, expected, reason) in passes {
         let mut plan = Plan::new(&scaler, at(second));
-        let proposal =
-            |word: &str| word.parse().map(|replicas| Proposal { replicas, current: Default::default() }).or(Err(word.into()));
+        let proposal = |word: &str| {
+            word.parse().map(|replicas| Proposal { replicas, current: Default::default() }).or(Err(MetricError::TimedOut))
+        };
         if plan.begin(replicas) {
             plan.follow_metrics(
                 proposals.split(' ').map(|word| (Metric::of(&metric).unwrap(), proposal(word))).collect(),

@@ -6,7 +6,10 @@ use jiff::{SignedDuration, Timestamp};
 use trireme_controlloop::meta::{is_deleting, name};
 use trireme_placement::pod_summary::PodSummary;
 
-use super::metric::{Metric, PodSample, Source, TargetValue};
+use super::{
+    error::MetricError,
+    metric::{Metric, PodSample, Source, TargetValue},
+};
 use crate::common::{
     pod_status::{phase, ready_condition},
     zones::lost::is_lost,
@@ -39,7 +42,7 @@ impl PodUsage {
         pods: &[Arc<PodSummary>],
         samples: &HashMap<String, PodSample>,
         now: Timestamp,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, MetricError> {
         let mut usage = Self::default();
         let target = metric.target();
         let is_cpu = matches!(metric.source, Source::Resource { name: "cpu", .. });
@@ -76,16 +79,23 @@ fn includes_start(sample: &PodSample, pod: &PodSummary, now: Timestamp) -> Optio
 }
 
 /// The request of one container, or else of the whole pod with its sidecars.
-fn request(pod: &PodSummary, resource: &str, only: Option<&str>) -> Result<f64, String> {
-    let (pod_name, Some(spec)) = (name(&pod.metadata), &pod.spec) else { return Ok(0.0) };
+fn request(pod: &PodSummary, resource: &str, only: Option<&str>) -> Result<f64, MetricError> {
+    let pod_name = name(&pod.metadata);
+    let Some(spec) = &pod.spec else { return Ok(0.0) };
     if let (None, Some(amount)) = (only, spec.resources.request_millis(resource)) {
         return Ok(amount as f64);
     }
     let sidecars = spec.init_containers.iter().flatten().filter(|init| init.restart_policy.as_deref() == Some("Always"));
     let mut sum = None;
     for container in spec.containers.iter().chain(sidecars).filter(|container| only.is_none_or(|only| *container.name == *only)) {
-        let missing = || format!("missing request for {resource} in container {} of Pod {pod_name}", container.name);
-        *sum.get_or_insert(0.0) += container.resources.request_millis(resource).ok_or_else(missing)? as f64;
+        let Some(amount) = container.resources.request_millis(resource) else {
+            return Err(MetricError::MissingRequest {
+                resource: resource.to_owned(),
+                container: container.name.to_string(),
+                pod: pod_name.to_owned(),
+            });
+        };
+        *sum.get_or_insert(0.0) += amount as f64;
     }
-    sum.ok_or_else(|| format!("container {} not found in Pod {pod_name}", only.unwrap_or_default()))
+    sum.ok_or_else(|| MetricError::UnknownContainer { container: only.unwrap_or_default().to_owned(), pod: pod_name.to_owned() })
 }

@@ -7,6 +7,7 @@ use k8s_openapi::api::autoscaling::v2::{HPAScalingRules, HorizontalPodAutoscaler
 use trireme_placement::pod_summary::PodSummary;
 
 use super::{
+    error::MetricError,
     metric::{Measured, Metric, TargetValue, millis},
     pod_usage::{PodGroup, PodUsage},
 };
@@ -34,11 +35,12 @@ pub struct Proposal {
 }
 
 pub fn tolerated(spec: &HorizontalPodAutoscalerSpec) -> RangeInclusive<f64> {
-    let tolerance = |rules: Option<&HPAScalingRules>| {
-        rules.and_then(|rules| millis(rules.tolerance.as_ref()?)).unwrap_or(DEFAULT_TOLERANCE_MILLIS) as f64 / 1000.0
-    };
     let (down, up) = spec.behavior.as_ref().map(|both| (both.scale_down.as_ref(), both.scale_up.as_ref())).unwrap_or_default();
     1.0 - tolerance(down)..=1.0 + tolerance(up)
+}
+
+fn tolerance(rules: Option<&HPAScalingRules>) -> f64 {
+    rules.and_then(|rules| millis(rules.tolerance.as_ref()?)).unwrap_or(DEFAULT_TOLERANCE_MILLIS) as f64 / 1000.0
 }
 
 /// Saturates, so that no value of a metric can overflow.
@@ -47,17 +49,17 @@ fn rounded_up(replicas: f64) -> i32 {
 }
 
 impl Workload {
-    pub fn propose(&self, metric: &Metric, measured: &Measured, now: Timestamp) -> Result<Proposal, String> {
+    pub fn propose(&self, metric: &Metric, measured: &Measured, now: Timestamp) -> Result<Proposal, MetricError> {
         let mut current = MetricValueStatus::default();
         let replicas = match (measured, metric.target()) {
             (Measured::PerPod(samples), Some(target)) => {
                 let usage = PodUsage::of(metric, self.some_pods()?, samples, now)?;
                 if usage.measured.count == 0.0 {
-                    return Err("did not receive metrics for targeted pods (pods might be unready)".to_owned());
+                    return Err(MetricError::NoMeasuredPods);
                 }
                 if let TargetValue::Utilization(_) = target {
                     if usage.measured.requested == 0.0 {
-                        return Err("no metrics returned matched known pods".to_owned());
+                        return Err(MetricError::NothingRequested);
                     }
                     current.average_utilization = Some(level(target, usage.used, &[usage.measured]) as i32);
                 }
@@ -73,16 +75,16 @@ impl Workload {
                 let needed = total as f64 / target as f64;
                 if self.tolerated.contains(&(needed / f64::from(self.existing))) { self.existing } else { rounded_up(needed) }
             }
-            _ => return Err("neither a value target nor an average value target was set".to_owned()),
+            _ => return Err(MetricError::NoTarget),
         };
         Ok(Proposal { replicas, current })
     }
 
-    fn some_pods(&self) -> Result<&[Arc<PodSummary>], &'static str> {
-        if self.pods.is_empty() { Err("no pods returned by selector while calculating replica count") } else { Ok(&self.pods) }
+    fn some_pods(&self) -> Result<&[Arc<PodSummary>], MetricError> {
+        if self.pods.is_empty() { Err(MetricError::NoPods) } else { Ok(&self.pods) }
     }
 
-    fn for_ratio(&self, ratio: f64) -> Result<i32, &'static str> {
+    fn for_ratio(&self, ratio: f64) -> Result<i32, MetricError> {
         if self.replicas == 0 {
             return Ok(rounded_up(ratio));
         }

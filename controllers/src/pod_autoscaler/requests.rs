@@ -1,4 +1,4 @@
-//! The autoscaler's requests for `scale` subresources and for metrics. Errors are texts for conditions and events.
+//! The autoscaler's requests for `scale` subresources and for metrics.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -22,11 +22,14 @@ use serde_json::json;
 use tokio::{sync::Mutex, time::Instant};
 use trireme_controlloop::{
     discovery::{Discovery, discover, group_of},
-    error::{is_conflict, message},
+    error::is_conflict,
 };
 use trireme_primitives::selector::LabelSelector;
 
-use super::metric::{Measured, PodSample, Source, millis};
+use super::{
+    error::{MetricError, RequestError},
+    metric::{Measured, PodSample, Source, millis},
+};
 
 /// How long discovery is trusted about a kind that it has, and about one that it lacks.
 const KNOWN_KIND_AGE_LIMIT: Duration = Duration::from_secs(60);
@@ -94,8 +97,8 @@ fn encoded(text: &str) -> PercentEncode<'_> {
 }
 
 /// `name?parameter=selector`.
-fn with_selector(metric: &MetricIdentifier, parameter: &str) -> Result<String, String> {
-    let selector = LabelSelector::from_json(&json!(metric.selector.clone().unwrap_or_default())).map_err(|error| error.0)?;
+fn with_selector(metric: &MetricIdentifier, parameter: &str) -> Result<String, MetricError> {
+    let selector = LabelSelector::from_json(&json!(metric.selector.clone().unwrap_or_default()))?;
     Ok(format!("{}?{parameter}={}", encoded(&metric.name), encoded(&selector.to_string())))
 }
 
@@ -108,28 +111,28 @@ impl Requests {
         Self { client, discovery: Mutex::default() }
     }
 
-    async fn get<Response: DeserializeOwned>(&self, path: &str) -> Result<Response, String> {
-        let request = Request::get(path).body(Vec::new()).map_err(|error| error.to_string())?;
-        self.client.request(request).await.map_err(|error| message(&error))
+    async fn get<Response: DeserializeOwned>(&self, path: &str) -> Result<Response, RequestError> {
+        let request = Request::get(path).body(Vec::new())?;
+        self.client.request(request).await.map_err(RequestError::Api)
     }
 
-    async fn resource_of(&self, object: &CrossVersionObjectReference) -> Result<ApiResource, String> {
+    async fn resource_of(&self, object: &CrossVersionObjectReference) -> Result<ApiResource, RequestError> {
         let api_version = object.api_version.as_deref().unwrap_or_default();
         let find = |(_, discovery): &(Instant, Discovery)| Some(discovery.of_kind(api_version, &object.kind)?.resource.clone());
         let mut known = self.discovery.lock().await;
         let age_limit = if known.as_ref().and_then(find).is_some() { KNOWN_KIND_AGE_LIMIT } else { UNKNOWN_KIND_AGE_LIMIT };
         if known.as_ref().is_none_or(|(read_at, _)| read_at.elapsed() > age_limit) {
-            let discovery = discover(&self.client).await.map_err(|error| error.to_string())?;
+            let discovery = discover(&self.client).await.map_err(|error| RequestError::Discovery(Box::new(error)))?;
             *known = Some((Instant::now(), discovery));
         }
         known
             .as_ref()
             .and_then(find)
-            .ok_or_else(|| format!("no matches for kind {:?} in group {:?}", object.kind, group_of(api_version)))
+            .ok_or_else(|| RequestError::UnknownKind { kind: object.kind.clone(), group: group_of(api_version).to_owned() })
     }
 
     /// The path of the target's `scale`, and what is there.
-    pub async fn scale(&self, namespace: &str, target: &CrossVersionObjectReference) -> Result<(String, Scale), String> {
+    pub async fn scale(&self, namespace: &str, target: &CrossVersionObjectReference) -> Result<(String, Scale), RequestError> {
         let ApiResource { group, api_version, plural, .. } = self.resource_of(target).await?;
         let root = if group.is_empty() { "api" } else { "apis" };
         let path = format!("/{root}/{api_version}/namespaces/{namespace}/{plural}/{}/scale", encoded(&target.name));
@@ -138,30 +141,30 @@ impl Requests {
     }
 
     /// Repeats the write after a conflict, unless another client has changed the replicas.
-    pub async fn set_replicas(&self, path: &str, seen: &Scale, replicas: i32) -> Result<(), String> {
+    pub async fn set_replicas(&self, path: &str, seen: &Scale, replicas: i32) -> Result<(), RequestError> {
         let mut scale = seen.clone();
         for _ in 0..SCALE_ATTEMPTS {
             scale.spec = Some(ScaleSpec { replicas: Some(replicas) });
             let request = Request::put(path).header("content-type", "application/json").body(json!(scale).to_string().into());
-            match self.client.request_text(request.map_err(|error| error.to_string())?).await {
+            match self.client.request_text(request?).await {
                 Err(error) if is_conflict(&error) => scale = self.get(path).await?,
-                result => return result.map(drop).map_err(|error| message(&error)),
+                result => return result.map(drop).map_err(RequestError::Api),
             }
             if replicas_of(&scale) != replicas_of(seen) || scale.metadata.uid != seen.metadata.uid {
                 break;
             }
         }
-        Err("the object has been modified".to_owned())
+        Err(RequestError::Conflict)
     }
 
     /// `pods` is the selector of the workload.
-    pub async fn measure(&self, namespace: &str, pods: &str, source: Source<'_>) -> Result<Measured, String> {
+    pub async fn measure(&self, namespace: &str, pods: &str, source: Source<'_>) -> Result<Measured, MetricError> {
         let pods = encoded(pods);
         let values: Vec<MetricValue> = match source {
             Source::Resource { name, container } => {
                 let path = format!("/apis/metrics.k8s.io/v1beta1/namespaces/{namespace}/pods?labelSelector={pods}");
                 let items = self.items::<PodMetrics>("resource", &path).await;
-                let items = items.map_err(|why| format!("unable to get metrics for resource {name}: {why}"))?;
+                let items = items.map_err(|cause| MetricError::Resource { resource: name.to_owned(), cause: Box::new(cause) })?;
                 return Ok(Measured::PerPod(items.into_iter().filter_map(|pod| pod.sample(name, container)).collect()));
             }
             Source::Pods(metric) => {
@@ -171,7 +174,7 @@ impl Requests {
                 ));
             }
             Source::Object(metric, object) => {
-                let ApiResource { group, plural, .. } = self.resource_of(object).await?;
+                let ApiResource { group, plural, .. } = self.resource_of(object).await.map_err(MetricError::DescribedObject)?;
                 let object = match (group.as_str(), plural.as_str()) {
                     // Always the own namespace, whatever the name is.
                     ("", "namespaces") => "metrics".to_owned(),
@@ -186,22 +189,22 @@ impl Requests {
             }
         };
         let total = values.iter().try_fold(0, |total, item| Some(item.amount()?.saturating_add(total)));
-        Ok(Measured::Total(total.ok_or("the value is not a quantity")?))
+        Ok(Measured::Total(total.ok_or(MetricError::NotAQuantity)?))
     }
 
     /// An adapter may serve only the older version. `path` starts with the namespace.
-    async fn custom_items(&self, path: &str) -> Result<Vec<MetricValue>, String> {
+    async fn custom_items(&self, path: &str) -> Result<Vec<MetricValue>, MetricError> {
         let group = self.get::<APIGroup>("/apis/custom.metrics.k8s.io").await;
         let is_old = group.is_ok_and(|group| group.versions.iter().all(|served| served.version != "v1beta2"));
         let version = if is_old { "v1beta1" } else { "v1beta2" };
         self.items("custom", &format!("/apis/custom.metrics.k8s.io/{version}/namespaces/{path}")).await
     }
 
-    async fn items<Item: DeserializeOwned>(&self, api: &str, path: &str) -> Result<Vec<Item>, String> {
+    async fn items<Item: DeserializeOwned>(&self, api: &'static str, path: &str) -> Result<Vec<Item>, MetricError> {
         match self.get::<List<Item>>(path).await {
             Ok(List { items: Some(items) }) if !items.is_empty() => Ok(items),
-            Ok(_) => Err(format!("no metrics returned from {api} metrics API")),
-            Err(why) => Err(format!("unable to fetch metrics from {api} metrics API: {why}")),
+            Ok(_) => Err(MetricError::EmptyResponse { api }),
+            Err(cause) => Err(MetricError::Fetch { api, cause }),
         }
     }
 }

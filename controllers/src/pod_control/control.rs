@@ -48,8 +48,8 @@ impl<O: PodOwner> PodControl<O> {
         Api::namespaced(self.client.clone(), namespace(owner.meta()))
     }
 
-    /// Whether the cache shows all pods that were created or deleted for the owner. Ask before reading the cache: any later change
-    /// is then either in the cache or still expected.
+    /// Whether the cache shows all pods that were created or deleted for the owner. Ask before reading the cache: any later
+    /// change is then either in the cache or still expected.
     pub fn may_act(&self, owner: &O) -> bool {
         let satisfied = self.expectations.satisfied(uid(owner.meta()));
         if !satisfied {

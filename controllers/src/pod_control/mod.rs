@@ -15,4 +15,4 @@ pub use control::PodControl;
 pub use counts::{next_availability, non_zero, status_count};
 pub use owner::{PodOwner, PodWrite};
 pub use template::pod_from_template;
-pub use writes::{BURST_PODS, slow_start};
+pub use writes::{BURST_PODS, PodWriteError, slow_start};

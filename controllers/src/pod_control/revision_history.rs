@@ -183,8 +183,8 @@ fn has_template(revision: &ControllerRevision, template: &PodTemplateSpec) -> bo
     with_defaults(&stored).is_some_and(|completed| same_template(&completed, template))
 }
 
-/// The API server adds new defaults to the template of an owner, but the data of its revisions are opaque. A revision from an older
-/// Kubernetes lacks those defaults, which must not start a rollout.
+/// The API server adds new defaults to the template of an owner, but the data of its revisions are opaque. A revision from an
+/// older Kubernetes lacks those defaults, which must not start a rollout.
 fn with_defaults(template: &PodTemplateSpec) -> Option<PodTemplateSpec> {
     static POD_TEMPLATES: LazyLock<Option<Arc<Resource>>> =
         LazyLock::new(|| builtin::default_registry().get("", "v1", "podtemplates").cloned());

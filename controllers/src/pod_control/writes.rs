@@ -24,21 +24,39 @@ pub const BURST_PODS: usize = 500;
 /// The most pods that are created at once. Each may be as large as a request.
 const MAX_BATCH_PODS: usize = 256;
 
+/// Why a pod was not created or deleted.
+#[derive(Debug, thiserror::Error)]
+pub enum PodWriteError {
+    #[error("the selector does not match the labels of the new pod")]
+    SelectorMismatch,
+    #[error("the pod template is missing")]
+    NoTemplate,
+    #[error("{}", message(.0))]
+    Api(kube::Error),
+}
+
+/// The error keeps its text, without the prefix that [`ControllerError::Api`] would add, and never counts as a conflict.
+impl From<PodWriteError> for ControllerError {
+    fn from(error: PodWriteError) -> Self {
+        Self::NotReady(error.to_string())
+    }
+}
+
 impl<O: PodOwner> PodControl<O> {
-    /// Creates the pods with a [`slow_start`]. Returns the message of the first failure.
-    pub async fn create(&self, owner: &O, mut pods: impl Iterator<Item = Pod>) -> Result<(), String> {
+    /// Creates the pods with a [`slow_start`]. Returns the first failure.
+    pub async fn create(&self, owner: &O, mut pods: impl Iterator<Item = Pod>) -> Result<(), PodWriteError> {
         let Some(first) = pods.next() else { return Ok(()) };
         // A selector can contradict a label that the controller adds. Such pods would be released and replaced without end.
         if !selector_matches(&owner.selector(), first.metadata.labels.as_ref()) {
-            let text = "the selector does not match the labels of the new pod";
-            self.record(owner, PodWrite::Create, name(&first.metadata), Some(text));
-            return Err(text.to_owned());
+            let error = PodWriteError::SelectorMismatch;
+            self.record(owner, PodWrite::Create, name(&first.metadata), Some(&error.to_string()));
+            return Err(error);
         }
         self.recheck_at_timeout(owner);
         match slow_start(std::iter::once(first).chain(pods), |pod| self.create_one(owner, pod)).await {
             // The owner will be deleted soon.
             Err(failure) if is_namespace_terminating(&failure) => Ok(()),
-            outcome => outcome.map_err(|failure| message(&failure)),
+            outcome => outcome.map_err(PodWriteError::Api),
         }
     }
 
@@ -54,12 +72,12 @@ impl<O: PodOwner> PodControl<O> {
         Ok(())
     }
 
-    /// Deletes the pods at once, but never another pod with the same name. Returns the message of the first failure.
-    pub async fn delete(&self, owner: &O, pods: &[Arc<PodSummary>]) -> Result<(), String> {
+    /// Deletes the pods at once, but never another pod with the same name. Returns the first failure.
+    pub async fn delete(&self, owner: &O, pods: &[Arc<PodSummary>]) -> Result<(), PodWriteError> {
         join_all(pods.iter().map(|pod| self.delete_one(owner, pod))).await.into_iter().collect()
     }
 
-    async fn delete_one(&self, owner: &O, pod: &PodSummary) -> Result<(), String> {
+    async fn delete_one(&self, owner: &O, pod: &PodSummary) -> Result<(), PodWriteError> {
         let owner_uid = uid(owner.meta());
         let pod_name = name(&pod.metadata);
         let pod_uid = uid(&pod.metadata);
@@ -80,9 +98,9 @@ impl<O: PodOwner> PodControl<O> {
         if is_not_found(&failure) || is_conflict(&failure) {
             return Ok(());
         }
-        let text = message(&failure);
-        self.record(owner, PodWrite::Delete, pod_name, Some(&text));
-        Err(text)
+
+        self.record(owner, PodWrite::Delete, pod_name, Some(&message(&failure)));
+        Err(PodWriteError::Api(failure))
     }
 
     /// Fails with a conflict if the owner has changed since it was cached.
@@ -106,8 +124,8 @@ impl<O: PodOwner> PodControl<O> {
     }
 }
 
-/// Writes the items in batches of 1, 2, 4, … and stops after a batch with a failure, so that a pod that a quota or a webhook refuses
-/// is refused once and not five hundred times.
+/// Writes the items in batches of 1, 2, 4, … and stops after a batch with a failure, so that a pod that a quota or a webhook
+/// refuses is refused once and not five hundred times.
 pub async fn slow_start<T, E, F: Future<Output = Result<(), E>>>(
     mut items: impl Iterator<Item = T>,
     write: impl Fn(T) -> F,

@@ -117,8 +117,10 @@ impl Collector {
         let nodes = self.nodes.clone();
         self.pods.on_later_change(move |change| {
             let pod = change.object();
-            let node = node_of(pod).filter(|_| awaits_its_node(pod) && !matches!(change, Change::Deleted(_)));
-            if node.and_then(|node| nodes.get(&ObjectKey::new("", node))).is_some_and(|node| selection::is_off(&node)) {
+            if !awaits_its_node(pod) || matches!(change, Change::Deleted(_)) {
+                return;
+            }
+            if node_of(pod).and_then(|node| nodes.get(&ObjectKey::new("", node))).is_some_and(|node| selection::is_off(&node)) {
                 of_pods.notify_one();
             }
         });

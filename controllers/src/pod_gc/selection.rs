@@ -48,8 +48,7 @@ pub fn unscheduled(pods: &[Arc<PodSummary>]) -> Vec<Arc<PodSummary>> {
 /// run.
 pub fn out_of_service(pods: &[Arc<PodSummary>], nodes: &[Arc<Node>]) -> Vec<Arc<PodSummary>> {
     let off: HashSet<&str> = nodes.iter().filter(|node| is_off(node)).map(|node| name(&node.metadata)).collect();
-    let stuck = |pod: &&Arc<PodSummary>| is_deleting(&pod.metadata) && node_of(pod).is_some_and(|node| off.contains(node));
-    pods.iter().filter(stuck).cloned().collect()
+    pods.iter().filter(|pod| is_deleting(&pod.metadata) && node_of(pod).is_some_and(|node| off.contains(node))).cloned().collect()
 }
 
 pub fn is_off(node: &Node) -> bool {

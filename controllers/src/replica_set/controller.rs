@@ -32,7 +32,7 @@ use crate::{
     },
     context::ControllerContext,
     node_lifecycle::zone_of,
-    pod_control::{PodControl, next_availability, pod_from_template},
+    pod_control::{PodControl, PodWriteError, next_availability, pod_from_template},
 };
 
 struct Controller<O> {
@@ -98,12 +98,16 @@ impl<O: ReplicaOwner> Controller<O> {
     async fn manage_replicas(&self, owner: &O, active: &[Arc<PodSummary>]) -> Option<ReplicaFailure> {
         match decide(owner.replicas(), active, || self.spread(owner, active), self.clock.now()) {
             Plan::Nothing => None,
-            Plan::Create(number) => self.create(owner, number, active).await.map(ReplicaFailure::Create),
-            Plan::Delete(victims) => self.control.delete(owner, &victims).await.err().map(ReplicaFailure::Delete),
+            Plan::Create(number) => {
+                self.create(owner, number, active).await.map(|error| ReplicaFailure::Create(error.to_string()))
+            }
+            Plan::Delete(victims) => {
+                self.control.delete(owner, &victims).await.err().map(|error| ReplicaFailure::Delete(error.to_string()))
+            }
         }
     }
 
-    /// Where the `active` pods are, together with those of the other owners of the same parent.
+    /// Where the `active` pods are, together with the pods of the other owners of the same parent.
     fn spread(&self, owner: &O, active: &[Arc<PodSummary>]) -> Spread {
         let parent = controller_of(owner.meta()).map(|parent| parent.uid.as_str());
         let siblings = parent.map(|parent| self.control.owners.controlled_by(parent)).unwrap_or_default();
@@ -113,10 +117,11 @@ impl<O: ReplicaOwner> Controller<O> {
         Spread::of(pods, |name| self.nodes.get(&ObjectKey::new("", name)).map(|node| zone_of(&node)))
     }
 
-    async fn create(&self, owner: &O, number: usize, active: &[Arc<PodSummary>]) -> Option<String> {
-        let Some(template) = owner.template() else { return Some("the pod template is missing".into()) };
+    async fn create(&self, owner: &O, number: usize, active: &[Arc<PodSummary>]) -> Option<PodWriteError> {
+        let Some(template) = owner.template() else { return Some(PodWriteError::NoTemplate) };
         let mut pod = pod_from_template(owner, template);
-        // The machine may be back in a few seconds. The controller of zones removes the annotation when the policy allows preemption.
+        // The machine may be back in a few seconds. The controller of zones removes the annotation when the policy allows
+        // preemption.
         if active.iter().any(|pod| is_lost(pod)) {
             let annotations = pod.metadata.annotations.get_or_insert_default();
             annotations.entry(NO_PREEMPTION.to_owned()).or_insert_with(|| REPLACES_LOST_POD.to_owned());

@@ -1,5 +1,5 @@
-//! Which pods to delete first when there are too many: Kubernetes' `ActivePodsWithRanks`, but the pods that stay are spread evenly
-//! over zones and nodes.
+//! Which pods to delete first when there are too many: Kubernetes' `ActivePodsWithRanks`, but the pods that stay are spread
+//! evenly over zones and nodes.
 
 use std::{cmp::Reverse, collections::HashMap, hash::Hash, sync::Arc};
 
@@ -59,12 +59,12 @@ impl Spread {
 /// time; more restarts; younger. Times are compared by their order of magnitude, as in Kubernetes, so that the deleted pods are
 /// not always the newest. The UID decides the rest.
 ///
-/// Kubernetes knows no zones here, and counts the pods of a node only once, so it can empty a zone or a node. It also compares the
-/// UIDs of ready pods of the same magnitude before their restarts. That order is not transitive, so here restarts and age come
-/// first.
+/// Kubernetes knows no zones here, and counts the pods of a node only once, so it can empty a zone or a node. It also compares
+/// the UIDs of ready pods of the same magnitude before their restarts. That order is not transitive, so here restarts and age
+/// come first.
 pub fn rank_for_deletion(pods: &mut [Arc<PodSummary>], spread: &Spread, now: Timestamp) {
     pods.sort_by_cached_key(|pod| {
-        let ready_condition = pod_status::ready_condition(pod).filter(|_| pod_status::is_ready(pod));
+        let ready_condition = if pod_status::is_ready(pod) { pod_status::ready_condition(pod) } else { None };
         let ready_since = ready_condition.and_then(|condition| condition.last_transition_time.as_ref());
         let created = pod.metadata.creation_timestamp.as_ref();
         (

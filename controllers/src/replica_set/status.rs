@@ -26,20 +26,20 @@ pub enum ReplicaFailure {
     Delete(String),
 }
 
-/// Counts the active pods that are not lost. A pod that moves and its replacement count as one, or a rollout would rely on a pod that is
-/// about to go.
+/// Counts the active pods that are not lost. A pod that moves and its replacement count as one, or a rollout would rely on a pod
+/// that is about to go.
 pub fn count<O: ReplicaOwner>(owner: &O, active: &[Arc<PodSummary>], terminating: usize, now: Timestamp) -> Counts {
     let active: Vec<&Arc<PodSummary>> = active.iter().filter(|pod| !is_lost(pod)).collect();
     let labels = owner.template().and_then(|template| template.metadata.as_ref()).and_then(|meta| meta.labels.clone());
     let template = LabelSelector { match_labels: labels, match_expressions: None };
     let has_pair = status_count(active.len()) > owner.replicas() && active.iter().any(|pod| MoveStep::of(pod).is_some());
     let most = active.len() - usize::from(has_pair);
-    let of = |matches: &dyn Fn(&PodSummary) -> bool| status_count(active.iter().filter(|pod| matches(pod)).count().min(most));
+    let count = |matches: &dyn Fn(&PodSummary) -> bool| status_count(active.iter().filter(|pod| matches(pod)).count().min(most));
     Counts {
         replicas: status_count(most),
-        fully_labeled: of(&|pod| selector_matches(&template, pod.metadata.labels.as_ref())),
-        ready: of(&pod_status::is_ready),
-        available: of(&|pod| pod_status::is_available(pod, owner.min_ready_seconds(), now)),
+        fully_labeled: count(&|pod| selector_matches(&template, pod.metadata.labels.as_ref())),
+        ready: count(&pod_status::is_ready),
+        available: count(&|pod| pod_status::is_available(pod, owner.min_ready_seconds(), now)),
         terminating: O::REPORTS_TERMINATING.then(|| status_count(terminating)),
         observed_generation: owner.meta().generation.unwrap_or(0),
     }

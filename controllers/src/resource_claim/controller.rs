@@ -45,6 +45,18 @@ enum Key {
     Claim(ObjectKey),
 }
 
+/// Why a pod does not get a claim from its template.
+#[derive(Debug, thiserror::Error)]
+enum ClaimError {
+    #[error("resource claim template {template:?}: resourceclaimtemplate.resource.k8s.io {template:?} not found")]
+    NoTemplate { template: String },
+    #[error("create ResourceClaim {claim}: {}", message(.cause))]
+    Create { claim: String, cause: kube::Error },
+    /// A claim with that name belongs to something else. Holds the message of [`check_owner`].
+    #[error("{0}")]
+    NotOwned(String),
+}
+
 /// The names of pods, each after an object in its namespace.
 #[derive(Default)]
 struct PodsByObject(Mutex<BTreeSet<(ObjectKey, String)>>);
@@ -211,23 +223,24 @@ impl Controller {
     /// The claim, if the pod may use it.
     fn cached_claim(&self, pod: &PodSummary, wanted: ClaimName<'_>) -> Option<Arc<ResourceClaim>> {
         let claim = self.claims.get(&ObjectKey::new(namespace(&pod.metadata), wanted.name()?))?;
-        let is_own = || check_owner(&claim.metadata, name(&pod.metadata), uid(&pod.metadata)).is_ok();
-        (matches!(wanted, ClaimName::Named(_)) || is_own()).then_some(claim)
+        if !matches!(wanted, ClaimName::Named(_))
+            && check_owner(&claim.metadata, name(&pod.metadata), uid(&pod.metadata)).is_err()
+        {
+            return None;
+        }
+        Some(claim)
     }
 
     /// Returns the name of the claim.
-    async fn ensure_claim(&self, pod: &PodSummary, entry: &str, template: &str) -> Result<String, String> {
+    async fn ensure_claim(&self, pod: &PodSummary, entry: &str, template: &str) -> Result<String, ClaimError> {
         let namespace = namespace(&pod.metadata);
-        let is_for_entry = |claim: &Arc<ResourceClaim>| {
-            claim.metadata.namespace == pod.metadata.namespace && annotation(&claim.metadata, POD_CLAIM_NAME) == Some(entry)
-        };
-        if let Some(claim) = self.claims.controlled_by(uid(&pod.metadata)).into_iter().find(is_for_entry) {
+        if let Some(claim) =
+            self.claims.controlled_by(uid(&pod.metadata)).into_iter().find(|claim| is_for_entry(pod, entry, claim))
+        {
             return Ok(claim.name_any());
         }
         let Some(template) = self.templates.get(&ObjectKey::new(namespace, template)) else {
-            return Err(format!(
-                "resource claim template {template:?}: resourceclaimtemplate.resource.k8s.io {template:?} not found"
-            ));
+            return Err(ClaimError::NoTemplate { template: template.to_owned() });
         };
         let claim = claim_from(&template, pod, entry);
         let claims = self.claims_in(namespace);
@@ -235,8 +248,9 @@ impl Controller {
             Err(error) if is_already_exists(&error) => claims.get(name(&claim.metadata)).await,
             outcome => outcome,
         };
-        let stored = stored.map_err(|error| format!("create ResourceClaim {}: {}", claim.name_any(), message(&error)))?;
-        check_owner(&stored.metadata, name(&pod.metadata), uid(&pod.metadata))?;
+        let stored = stored.map_err(|cause| ClaimError::Create { claim: claim.name_any(), cause })?;
+        check_owner(&stored.metadata, name(&pod.metadata), uid(&pod.metadata))
+            .map_err(|error| ClaimError::NotOwned(error.to_string()))?;
         Ok(stored.name_any())
     }
 
@@ -300,7 +314,7 @@ impl Controller {
         self.claims_in(&key.namespace).replace(&key.name, &PostParams::default(), &unprotected).await.map(drop)
     }
 
-    /// The claim of a finished pod would count against quotas. That of a removed pod is left to the garbage collector.
+    /// The claim of a finished pod would count against quotas. The garbage collector deletes the claim of a removed pod.
     async fn delete_if_pod_is_done(&self, claim: &ResourceClaim) -> Result<Next, ControllerError> {
         let namespace = namespace(&claim.metadata);
         let Some((pod_name, pod_uid)) = owning_pod(claim) else { return Ok(Next::Done) };
@@ -310,4 +324,8 @@ impl Controller {
         }
         Ok(Next::Done)
     }
+}
+
+fn is_for_entry(pod: &PodSummary, entry: &str, claim: &ResourceClaim) -> bool {
+    claim.metadata.namespace == pod.metadata.namespace && annotation(&claim.metadata, POD_CLAIM_NAME) == Some(entry)
 }

@@ -57,18 +57,21 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
 }
 
 fn deletion_time(request: &CertificateSigningRequest) -> Timestamp {
-    let kept = |condition, seconds| since(request, condition).map(|time| plus_seconds(time, seconds));
     let conditions = request.status.as_ref().and_then(|status| status.conditions.as_ref());
     let pem = certificate(request);
     let expiry = pem.and_then(|pem| Certificate::parse(str::from_utf8(pem).ok()?).ok()).map(|issued| issued.not_after);
     let times = [
         conditions.is_none_or(Vec::is_empty).then(|| plus_seconds(created(request), KEEP_OPEN_SECONDS)),
-        kept("Approved", if pem.is_some() { KEEP_CLOSED_SECONDS } else { KEEP_OPEN_SECONDS }),
-        kept("Denied", KEEP_CLOSED_SECONDS),
-        kept("Failed", KEEP_CLOSED_SECONDS),
+        kept_until(request, "Approved", if pem.is_some() { KEEP_CLOSED_SECONDS } else { KEEP_OPEN_SECONDS }),
+        kept_until(request, "Denied", KEEP_CLOSED_SECONDS),
+        kept_until(request, "Failed", KEEP_CLOSED_SECONDS),
         since(request, "Approved").and(expiry),
     ];
     times.into_iter().flatten().min().unwrap_or(Timestamp::MAX)
+}
+
+fn kept_until(request: &CertificateSigningRequest, condition: &str, seconds: i64) -> Option<Timestamp> {
+    since(request, condition).map(|time| plus_seconds(time, seconds))
 }
 
 impl Controller {
@@ -89,7 +92,9 @@ impl Controller {
 
     /// Returns when to look again. The request stays open, because a signer can still start.
     fn report_if_unsigned(&self, request: &CertificateSigningRequest, now: Timestamp) -> Option<Timestamp> {
-        Signer::named(&request.spec.signer_name).filter(|_| is_open(request))?;
+        if Signer::named(&request.spec.signer_name).is_none() || !is_open(request) {
+            return None;
+        }
         let due = plus_seconds(since(request, "Approved")?, REPORT_UNSIGNED_AFTER_SECONDS);
         if now < due {
             return Some(due);

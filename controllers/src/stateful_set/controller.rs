@@ -94,7 +94,9 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         .reads(&controller.control.pods)
         .reads(&controller.history.cache)
         .on(&controller.claims.cache, |controller, change| {
-            controller.claims.possible_sets(change.object()).for_each(|set| controller.queue.add(set));
+            for set in controller.claims.possible_sets(change.object()) {
+                controller.queue.add(set);
+            }
         })
         .run(|controller, key| async move { controller.reconcile(&key).await })
 }
@@ -102,7 +104,10 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
 impl Controller {
     async fn reconcile(&self, key: &ObjectKey) -> Result<Next, ControllerError> {
         let Some(set) = self.control.owners.get(key) else { return Ok(Next::Done) };
-        let Some(spec) = set.spec.as_ref().filter(|_| !is_deleting(&set.metadata)) else { return Ok(Next::Done) };
+        if is_deleting(&set.metadata) {
+            return Ok(Next::Done);
+        }
+        let Some(spec) = set.spec.as_ref() else { return Ok(Next::Done) };
         let revisions = self.history.record(&set, &spec.template).await?;
         let may_act = self.control.may_act(&set);
         let pods = self.control.claim(&set, |pod| ordinal_of(&set, pod).is_some()).await?;
@@ -188,12 +193,12 @@ impl Controller {
             } else {
                 new_pod(set, &observed.spec.template, observed.update_revision, ordinal)
             };
-            self.control.create(set, std::iter::once(pod)).await.map_err(ControllerError::NotReady)
+            self.control.create(set, std::iter::once(pod)).await.map_err(ControllerError::from)
         };
         let delete = |ordinal| async move {
             let pod = &observed.members[&ordinal];
             self.claims.prepare_deletion(Member { set, ordinal, pod: Some(pod) }).await?;
-            self.control.delete(set, std::slice::from_ref(pod)).await.map_err(ControllerError::NotReady)
+            self.control.delete(set, std::slice::from_ref(pod)).await.map_err(ControllerError::from)
         };
         // No pod is deleted while new ones are refused, because it might not come back.
         slow_start(plan.create.clone().into_iter(), create).await?;

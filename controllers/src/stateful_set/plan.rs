@@ -66,7 +66,10 @@ impl Observed<'_> {
             plan.is_scale_down_blocked = true;
             match self.members.get(&first) {
                 None => plan.create.push(first),
-                Some(pod) => plan.delete.extend(pod_status::is_finished(pod).then_some(first)),
+                Some(pod) if pod_status::is_finished(pod) => {
+                    plan.delete.insert(first);
+                }
+                Some(_) => {}
             }
         } else if let Some(last) = self.surplus().last() {
             if self.is_available(last) || self.surplus().find(|ordinal| !self.is_available(*ordinal)) == Some(last) {

@@ -38,21 +38,27 @@ impl Member<'_> {
     }
 
     fn claim_owner(&self) -> Option<OwnerReference> {
-        if let Some(pod) = self.pod.filter(|_| self.loses_claims()) {
+        if let Some(pod) = self.pod
+            && self.loses_claims()
+        {
             return Some(controller_reference(pod));
         }
         let policy = self.set.spec.as_ref()?.persistent_volume_claim_retention_policy.as_ref()?;
         (policy.when_deleted.as_deref() == Some("Delete")).then(|| controller_reference(self.set))
     }
 
-    /// Decides for a claim of this member that has these `references`.
-    pub fn ownership(&self, references: &[OwnerReference]) -> Ownership {
-        let is_ours = |reference: &OwnerReference| match (reference.api_version.as_str(), reference.kind.as_str()) {
+    /// Whether the reference has the name of this member's StatefulSet or pod. Its UID may belong to an earlier object.
+    fn is_set_or_pod(&self, reference: &OwnerReference) -> bool {
+        match (reference.api_version.as_str(), reference.kind.as_str()) {
             ("apps/v1", "StatefulSet") => reference.name == name(&self.set.metadata),
             ("v1", "Pod") => reference.name == pod_name(self.set, self.ordinal),
             _ => false,
-        };
-        let (ours, others): (Vec<_>, Vec<_>) = references.iter().cloned().partition(is_ours);
+        }
+    }
+
+    /// Decides for a claim of this member that has these `references`.
+    pub fn ownership(&self, references: &[OwnerReference]) -> Ownership {
+        let (ours, others): (Vec<_>, Vec<_>) = references.iter().cloned().partition(|reference| self.is_set_or_pod(reference));
         let existing = [Some(uid(&self.set.metadata)), self.pod.map(|pod| uid(&pod.metadata))];
         if ours.iter().any(|reference| !existing.contains(&Some(&reference.uid))) {
             return Ownership::Garbage;

@@ -105,12 +105,22 @@ impl Scenario<'_> {
                     self.pass_one_write(api, &permits).await;
                     api.set_down(false);
                 }
-                ScenarioStep::Event => events.next().into_iter().for_each(|event| event(api)),
+                ScenarioStep::Event => {
+                    if let Some(event) = events.next() {
+                        event(api);
+                    }
+                }
                 ScenarioStep::World => (self.world)(api, clock.now()),
                 ScenarioStep::Stall(choice) => {
-                    watched(api).iter().cycle().skip(*choice).take(1).for_each(|plural| api.stall(plural, Stall::Hold));
+                    if let Some(plural) = watched(api).iter().cycle().nth(*choice) {
+                        api.stall(plural, Stall::Hold);
+                    }
                 }
-                ScenarioStep::CatchUp => watched(api).iter().for_each(|plural| api.stall(plural, Stall::Flow)),
+                ScenarioStep::CatchUp => {
+                    for plural in watched(api).iter() {
+                        api.stall(plural, Stall::Flow);
+                    }
+                }
                 ScenarioStep::Second => sleep(Duration::from_secs(1)).await,
                 ScenarioStep::Crash => {
                     running.stop().await;
@@ -118,7 +128,9 @@ impl Scenario<'_> {
                 }
             }
         }
-        events.for_each(|event| event(api));
+        for event in events {
+            event(api);
+        }
         for _ in 0..QUIET_ROUNDS {
             (self.world)(api, clock.now());
             self.pass_all_writes(api, &permits).await;

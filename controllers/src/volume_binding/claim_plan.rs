@@ -56,8 +56,10 @@ impl ClaimPlanner<'_> {
         }
         let class = classes.iter().find(|class| class.metadata.name.as_deref() == claim.class());
         let is_late = class.is_some_and(|class| class.waits_for_consumer());
-        let best = || if is_late { None } else { volumes.available_for(claim).next() };
-        if let Some(volume) = volumes.reserved_for(claim).or_else(best) {
+        if let Some(volume) = volumes.reserved_for(claim) {
+            return self.bind(volume);
+        }
+        if !is_late && let Some(volume) = volumes.available_for(claim).next() {
             return self.bind(volume);
         }
         let step = match (claim.class(), class) {

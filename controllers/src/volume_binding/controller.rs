@@ -97,7 +97,9 @@ impl Controller {
             Change::Deleted(_) => indexes.claims.remove(&entry),
             _ => indexes.claims.insert(entry),
         };
-        indexes.volumes.referring_to(key.clone()).for_each(|volume| self.queue.add(Key::Volume(ObjectKey::of(volume))));
+        for volume in indexes.volumes.referring_to(key.clone()) {
+            self.queue.add(Key::Volume(ObjectKey::of(volume)));
+        }
         self.queue.add(Key::Claim(key));
     }
 
@@ -111,7 +113,9 @@ impl Controller {
         }
         drop(indexes);
         self.queue.add(Key::Volume(ObjectKey::of(&**volume)));
-        earlier_claim.into_iter().chain(volume.claim_key()).for_each(|claim| self.queue.add(Key::Claim(claim)));
+        for claim in earlier_claim.into_iter().chain(volume.claim_key()) {
+            self.queue.add(Key::Claim(claim));
+        }
         self.offer(volume);
     }
 
@@ -141,7 +145,9 @@ impl Controller {
     fn queue_claims_of(&self, volume: &str) {
         let indexes = self.indexes.lock();
         let claims = indexes.claims.range((volume.to_owned(), ObjectKey::new("", ""))..).take_while(|(name, _)| name == volume);
-        claims.for_each(|(_, claim)| self.queue.add(Key::Claim(claim.clone())));
+        for (_, claim) in claims {
+            self.queue.add(Key::Claim(claim.clone()));
+        }
     }
 
     /// A volume that the step takes is no longer available to other workers.
@@ -184,7 +190,10 @@ impl Controller {
     /// The claim with the uid in the volume's `claimRef`.
     async fn claim_of(&self, volume: &Volume) -> Result<Option<Arc<Claim>>, ControllerError> {
         let key = volume.claim_key().filter(|key| !key.namespace.is_empty() && !key.name.is_empty());
-        let Some(key) = key.filter(|_| volume.claim_uid().is_some()) else { return Ok(None) };
+        if volume.claim_uid().is_none() {
+            return Ok(None);
+        }
+        let Some(key) = key else { return Ok(None) };
         let cached = self.claims.get(&key).filter(|claim| volume.is_reserved_for(claim));
         if cached.is_some() || volume_plan::is_released(volume) {
             return Ok(cached);

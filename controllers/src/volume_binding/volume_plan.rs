@@ -23,18 +23,25 @@ pub fn next_step(volume: &Volume, claim: Option<&Claim>) -> VolumeStep {
     if volume.claim_uid().is_none() {
         return set_phase(volume, "Available", None);
     }
-    let has = |key| annotation(&volume.metadata, key).is_some();
     match claim.map(ClaimExt::volume_name) {
         None => release(volume),
         Some(None) if is_released(volume) => set_phase(volume, "Available", None),
         Some(None) => VolumeStep::NONE,
         Some(Some(chosen)) if chosen == name(&volume.metadata) => set_phase(volume, "Bound", None),
         // The claim found another volume while this one was created for it.
-        Some(Some(_)) if has(PROVISIONED_BY) && !has(BOUND_BY_CONTROLLER) && volume.reclaim_policy() == "Delete" => {
+        Some(Some(_))
+            if has_annotation(volume, PROVISIONED_BY)
+                && !has_annotation(volume, BOUND_BY_CONTROLLER)
+                && volume.reclaim_policy() == "Delete" =>
+        {
             release(volume)
         }
         Some(Some(_)) => VolumeStep::write(VolumeWrite::Volume(volume.unbound().into())),
     }
+}
+
+fn has_annotation(volume: &Volume, key: &str) -> bool {
+    annotation(&volume.metadata, key).is_some()
 }
 
 /// The provisioner of a Released volume applies its reclaim policy. The volume fails if there is none that can.

@@ -11,11 +11,12 @@ const MIN_OTHER_ZONES: usize = 2;
 
 /// The label of the zone about which all other zones agree.
 pub fn zone_with_bad_links(zones: &Zones) -> Option<&str> {
-    let is_bad = |suspect: &&String| {
-        let others = zones.values().filter(|zone| zone.label != **suspect && !zone.links.is_empty());
-        others.clone().count() >= MIN_OTHER_ZONES && others.clone().all(|witness| finds_much_worse(witness, suspect))
-    };
-    zones.keys().find(is_bad).map(String::as_str)
+    zones.keys().find(|suspect| has_bad_links(zones, suspect)).map(String::as_str)
+}
+
+fn has_bad_links(zones: &Zones, suspect: &str) -> bool {
+    let others = zones.values().filter(|zone| zone.label != suspect && !zone.links.is_empty());
+    others.clone().count() >= MIN_OTHER_ZONES && others.clone().all(|witness| finds_much_worse(witness, suspect))
 }
 
 fn finds_much_worse(witness: &ZoneStatus, suspect: &str) -> bool {

@@ -1,8 +1,8 @@
 //! The budget for zones: while one zone is disrupted, the eviction API refuses ready pods of the others.
 //!
 //! The disrupted zone is the holder of one Lease. The first eviction of a drain takes it, in the transaction that deletes the pod
-//! (`api/server/src/subresource/zone_budget.rs`). This loop renews it until the evicted pods are replaced, and takes it for a zone
-//! that is down.
+//! (`api/server/src/subresource/zone_budget.rs`). This loop renews it until the evicted pods are replaced, and takes it for a
+//! zone that is down.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -61,7 +61,9 @@ impl Budget {
             }
             let node = node_of(new).and_then(|node| nodes.get(&ObjectKey::new("", node)));
             let cordoned = node.filter(|node| node.spec.as_ref().is_some_and(|spec| spec.unschedulable == Some(true)));
-            if let Some((owner, node)) = controller_of(&new.metadata).zip(cordoned) {
+            if let Some(owner) = controller_of(&new.metadata)
+                && let Some(node) = cordoned
+            {
                 evicted.lock().insert(owner.uid.clone(), Evicted { zone: zone_label(&node).to_owned(), at: Instant::now() });
             }
         });
@@ -76,7 +78,10 @@ impl Budget {
     fn holder(&self, controller: &Controller) -> Option<(String, SignedDuration)> {
         let spec = self.lease()?.spec.clone()?;
         let age = controller.now().duration_since(spec.renew_time?.0);
-        spec.holder_identity.zip(Some(age).filter(|age| age.as_secs() < BUDGET_LEASE_SECONDS.into()))
+        if age.as_secs() >= BUDGET_LEASE_SECONDS.into() {
+            return None;
+        }
+        Some((spec.holder_identity?, age))
     }
 
     /// Whether a master whose clock was ahead has renewed the Lease. It would then last for that much longer.

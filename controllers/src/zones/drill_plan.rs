@@ -25,14 +25,39 @@ pub struct Situation<'a> {
     /// A node that would have to delay its packets, and cannot.
     pub node_without_delay: Option<String>,
     pub observer: Option<String>,
-    /// Or a Service of the spec that cannot be called.
-    pub targets: Result<Vec<DrillTarget>, String>,
+    /// The Services that the observer will call. Fails if a Service of the spec cannot be called.
+    pub targets: Result<Vec<DrillTarget>, Refusal>,
+}
+
+/// Why a drill may not start. The text becomes the message in its status.
+#[derive(Debug, thiserror::Error)]
+pub enum Refusal {
+    #[error("No node is in the zone {zone}; `kubectl get zones` lists the zones")]
+    EmptyZone { zone: String },
+    #[error("The duration must be between 1s and {}m", MAX_DRILL_DURATION.as_secs() / 60)]
+    InvalidDuration,
+    #[error("The zone {zone} has {masters_in_zone} of {masters} masters, so the others would have no quorum")]
+    NeededForQuorum { zone: String, masters_in_zone: usize, masters: usize },
+    #[error("The drill {drill} has not finished; stop it or wait")]
+    OtherDrill { drill: String },
+    #[error("The zone {zone} is already down")]
+    ZoneDown { zone: String },
+    #[error("The zone {zone} has no ready node {node}")]
+    UnknownNode { zone: String, node: String },
+    #[error("The node {node} cannot isolate itself; drills need up-to-date Trireme agents with real pods, and two zones")]
+    CannotIsolate { node: String },
+    #[error("The node {node} cannot delay packets; that needs Linux 5.16 or later, and an Ethernet interface")]
+    CannotDelay { node: String },
+    #[error("No node in another zone can act as the client")]
+    NoObserver,
+    #[error("There is no Service {service} with a cluster IP and a TCP port")]
+    UnusableService { service: String },
 }
 
 /// The first status of a drill.
 pub fn begin(spec: &DrillSpec, situation: Situation<'_>, now: Timestamp) -> DrillStatus {
     match check(spec, situation) {
-        Err(message) => DrillStatus { phase: DrillPhase::Refused, message, ..DrillStatus::default() },
+        Err(refusal) => DrillStatus { phase: DrillPhase::Refused, message: refusal.to_string(), ..DrillStatus::default() },
         Ok(_) if spec.stop => DrillStatus {
             phase: DrillPhase::Stopped,
             message: "The drill was stopped before it began".to_owned(),
@@ -64,41 +89,36 @@ fn describe(spec: &DrillSpec, verb: &str) -> String {
     format!("{subject} {verb} {fault}{rhythm}")
 }
 
-fn check(spec: &DrillSpec, situation: Situation<'_>) -> Result<DrillStatus, String> {
+fn check(spec: &DrillSpec, situation: Situation<'_>) -> Result<DrillStatus, Refusal> {
     let Situation { zones, other_drill, unknown_node, absent_node, node_without_delay, observer, targets } = situation;
     let name = &spec.zone;
     let Some(zone) = zones.get(name).filter(|zone| zone.nodes > 0) else {
-        return Err(format!("No node is in the zone {name}; `kubectl get zones` lists the zones"));
+        return Err(Refusal::EmptyZone { zone: name.clone() });
     };
     let masters = zones.values().map(|zone| zone.masters.len()).sum();
     if spec.duration().is_none() {
-        return Err(format!("The duration must be between 1s and {}m", MAX_DRILL_DURATION.as_secs() / 60));
+        return Err(Refusal::InvalidDuration);
     }
     if zone.is_needed_for_quorum(masters) {
-        return Err(format!(
-            "The zone {name} has {} of {masters} masters, so the others would have no quorum",
-            zone.masters.len()
-        ));
+        return Err(Refusal::NeededForQuorum { zone: name.clone(), masters_in_zone: zone.masters.len(), masters });
     }
-    if let Some(other) = other_drill {
-        return Err(format!("The drill {other} has not finished; stop it or wait"));
+    if let Some(drill) = other_drill {
+        return Err(Refusal::OtherDrill { drill });
     }
     if let Some(down) = zones.values().find(|zone| zone.state.is_down()) {
-        return Err(format!("The zone {} is already down", down.label));
+        return Err(Refusal::ZoneDown { zone: down.label.clone() });
     }
     if let Some(node) = unknown_node {
-        return Err(format!("The zone {name} has no ready node {node}"));
+        return Err(Refusal::UnknownNode { zone: name.clone(), node });
     }
     if let Some(node) = absent_node {
-        return Err(format!(
-            "The node {node} cannot isolate itself; drills need up-to-date Trireme agents with real pods, and two zones"
-        ));
+        return Err(Refusal::CannotIsolate { node });
     }
     if let Some(node) = node_without_delay {
-        return Err(format!("The node {node} cannot delay packets; that needs Linux 5.16 or later, and an Ethernet interface"));
+        return Err(Refusal::CannotDelay { node });
     }
-    let observer = observer.ok_or("No node in another zone can act as the client")?;
-    let targets = targets.map_err(|service| format!("There is no Service {service} with a cluster IP and a TCP port"))?;
+    let observer = observer.ok_or(Refusal::NoObserver)?;
+    let targets = targets?;
     Ok(DrillStatus { observer, targets, ..DrillStatus::default() })
 }
 

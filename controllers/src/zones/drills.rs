@@ -21,7 +21,7 @@ use trireme_placement::{
 
 use super::{
     controller::{Controller, Zones},
-    drill_plan::{Situation, advance, begin},
+    drill_plan::{Refusal, Situation, advance, begin},
     suspicion::Suspicion,
 };
 use crate::endpoint_slice::plan::SERVICE_NAME;
@@ -79,8 +79,10 @@ impl Drills<'_> {
                 advance(&drill.spec, drill.status.clone(), seen, &zones, self.controller.now())
             } else {
                 // The cache may not show yet that a drill runs.
-                let is_running = |other: &&Arc<Drill>| other.status.phase.is_observed() || other.metadata.uid == *started;
-                let other = open.iter().filter(|other| !Arc::ptr_eq(other, drill)).find(is_running);
+                let other = open
+                    .iter()
+                    .filter(|other| !Arc::ptr_eq(other, drill))
+                    .find(|other| other.status.phase.is_observed() || other.metadata.uid == *started);
                 let other = other.map(|other| name(&other.metadata).to_owned());
                 begin(&drill.spec, self.situation(drill, &zones, other), self.controller.now())
             };
@@ -121,9 +123,14 @@ impl Drills<'_> {
     }
 
     /// The Services of the spec, or else the first ones that have a ready endpoint in the zone.
-    fn targets(&self, drill: &Drill) -> Result<Vec<DrillTarget>, String> {
+    fn targets(&self, drill: &Drill) -> Result<Vec<DrillTarget>, Refusal> {
         if !drill.spec.services.is_empty() {
-            return drill.spec.services.iter().map(|service| self.target(service).ok_or_else(|| service.clone())).collect();
+            return drill
+                .spec
+                .services
+                .iter()
+                .map(|service| self.target(service).ok_or_else(|| Refusal::UnusableService { service: service.clone() }))
+                .collect();
         }
         let mut services = BTreeSet::new();
         for slice in self.slices.list() {

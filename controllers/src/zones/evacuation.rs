@@ -45,11 +45,14 @@ fn wanted(current: Option<&EvacuationSpec>, situation: Situation<'_>, now: Times
     }
     let until = now + HOLD_TIME + RENEWAL_INTERVAL;
     let current = current.filter(|current| current.zone == zone);
-    // A later end is from a clock that was ahead.
-    let is_plausible = |current: &&EvacuationSpec| !current.is_active(until + HOLD_TIME);
-    let lasts = |current: &&EvacuationSpec| situation.bad_zone.is_none() || current.is_active(now + HOLD_TIME);
-    let renewed = EvacuationSpec { zone: zone.to_owned(), cause: EvacuationCause::BadLinks, until: Some(Time(until)) };
-    Some(current.filter(is_plausible).filter(lasts).cloned().unwrap_or(renewed))
+    // An evacuation that ends after `until + HOLD_TIME` was written by a leader whose clock was ahead, so it is replaced.
+    if let Some(current) = current
+        && !current.is_active(until + HOLD_TIME)
+        && (situation.bad_zone.is_none() || current.is_active(now + HOLD_TIME))
+    {
+        return Some(current.clone());
+    }
+    Some(EvacuationSpec { zone: zone.to_owned(), cause: EvacuationCause::BadLinks, until: Some(Time(until)) })
 }
 
 /// The condition of the evacuated Zone.

@@ -36,7 +36,7 @@ pub struct Verdict {
     pub lost_zones: BTreeSet<String>,
 }
 
-/// Those against which there are enough witnesses.
+/// The nodes and zones against which there are enough witnesses.
 #[derive(Default)]
 struct Accused<'a> {
     nodes: Vec<&'a str>,
@@ -154,7 +154,7 @@ impl Evidence {
         // For each accused node, the zone of each of its witnesses.
         let mut votes: HashMap<&str, Vec<&str>> = HashMap::new();
         for (witness, report) in &witnesses {
-            // A firewall could explain why a machine has never answered, but not why its heartbeats have ended too.
+            // A firewall could explain why a machine has never responded, but not why its heartbeats have ended too.
             let unanswered = report.unanswered.difference(&report.silent).filter(|node| not_ready.contains(node.as_str()));
             for accused in report.silent.iter().chain(unanswered).filter(|accused| *accused != witness.name) {
                 votes.entry(accused).or_default().push(witness.zone);
@@ -170,17 +170,19 @@ impl Evidence {
                 accused.from_several_zones.insert(node.name);
             }
         }
-        let is_accused = |zone: &&str| {
-            let outside = witnesses.iter().filter(|(witness, _)| witness.zone != *zone);
-            let votes = outside.clone().filter(|(_, report)| report.silent_zones.contains(*zone)).count();
-            votes >= MIN_WITNESSES && votes * 2 > outside.count()
-        };
-        accused.zones = zones.keys().copied().filter(is_accused).collect();
+        for &zone in zones.keys() {
+            let outside = witnesses.iter().filter(|(witness, _)| witness.zone != zone);
+            let votes = outside.clone().filter(|(_, report)| report.silent_zones.contains(zone)).count();
+            if votes >= MIN_WITNESSES && votes * 2 > outside.count() {
+                accused.zones.push(zone);
+            }
+        }
         accused
     }
 
-    /// The report of the only node that probes `zone`, in a cluster with nodes in two zones. If the zone is lost, that node reaches no
-    /// machine, and reports itself as isolated. The leader, which has a quorum without the zone's masters, is then the second witness.
+    /// The report of the only node that probes `zone`, in a cluster with nodes in two zones. If the zone is lost, that node
+    /// reaches no machine, and reports itself as isolated. The leader, which has a quorum without the zone's masters, is then the
+    /// second witness.
     fn only_witness<'b>(&'b self, nodes: &'b [NodeFacts<'_>], zones: &NodesByZone<'_>, zone: &str) -> Option<&'b ProbeReport> {
         if zones.len() != 2 || !self.zones_of_masters.contains_key(zone) {
             return None;
@@ -200,18 +202,21 @@ impl Evidence {
 
     /// Whether the node has failed to defend itself.
     fn is_mute(&self, node: &str, accused_since: Instant, now: Instant) -> bool {
-        let is_stale = |heard: &Heard| {
-            heard.at + EARLY_DEFENCE < accused_since
-                || now.saturating_duration_since(heard.at) > heard.interval + HEARTBEAT_MARGIN
-        };
-        now >= accused_since + DEFENCE_TIME && self.heard.get(node).is_none_or(is_stale)
+        if now < accused_since + DEFENCE_TIME {
+            return false;
+        }
+        let Some(heard) = self.heard.get(node) else { return true };
+        heard.at + EARLY_DEFENCE < accused_since || now.saturating_duration_since(heard.at) > heard.interval + HEARTBEAT_MARGIN
     }
 
     /// For each zone, its links to the other zones. Of its nodes' figures, the median counts, so that one node's fault does not.
     pub fn links(&self, nodes: &[NodeFacts<'_>]) -> BTreeMap<String, Vec<Link>> {
         let zones = by_zone(nodes);
+        if zones.len() > MAX_PROBED_ZONES {
+            return BTreeMap::new();
+        }
         let mut measured: BTreeMap<(&str, &str), Vec<&Link>> = BTreeMap::new();
-        for (node, report) in self.probing(nodes).filter(|_| zones.len() <= MAX_PROBED_ZONES) {
+        for (node, report) in self.probing(nodes) {
             let links = report.links.iter().take(MAX_PROBED_ZONES);
             for link in links.filter(|link| link.zone != node.zone && zones.contains_key(link.zone.as_str())) {
                 measured.entry((node.zone, &link.zone)).or_default().push(link);
@@ -227,14 +232,20 @@ impl Evidence {
     /// For each label, the condition that says whether probes would notice the loss of that zone.
     pub fn fast_failover<'a>(&self, nodes: &[NodeFacts<'_>], labels: impl Iterator<Item = &'a str>) -> Vec<ZoneCondition> {
         let zones = by_zone(nodes);
-        let condition = |label: &str| {
+        let mut conditions = Vec::new();
+        for label in labels {
             let (status, reason, message) = match self.obstacle(nodes, &zones, label) {
                 Some((reason, why)) => ("False", reason, format!("{why} The standard Kubernetes timeouts apply.")),
                 None => ("True", "Active", "Nodes in other zones probe this zone.".to_owned()),
             };
-            ZoneCondition { type_: "FastFailover".to_owned(), status: status.to_owned(), reason: reason.to_owned(), message }
-        };
-        labels.map(condition).collect()
+            conditions.push(ZoneCondition {
+                type_: "FastFailover".to_owned(),
+                status: status.to_owned(),
+                reason: reason.to_owned(),
+                message,
+            });
+        }
+        conditions
     }
 
     /// The reason and the message. Visits all nodes only if there are few zones: each node can claim a zone of its own.
@@ -261,7 +272,7 @@ impl Evidence {
         };
         let blind = outside.iter().filter(|report| is_blind(report)).count();
         let why = "This zone does not respond to probes. Allow ICMP echo between the nodes.";
-        (blind * 2 >= outside.len()).then(|| ("ProbesBlocked", why.to_owned()))
+        if blind * 2 >= outside.len() { Some(("ProbesBlocked", why.to_owned())) } else { None }
     }
 }
 

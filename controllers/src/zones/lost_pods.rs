@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, time::Duration};
 
-use super::outages::Machine;
+use super::outages::MachineState;
 
 /// How long a node must be back before a pod on it is deleted. Until then, its Services' rules may know no other pod.
 const CATCH_UP_TIME: Duration = Duration::from_secs(5);
@@ -11,7 +11,7 @@ const RACE_TIME: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug)]
 pub struct LostPod {
-    pub machine: Machine,
+    pub machine: MachineState,
     pub is_ready: bool,
 }
 
@@ -39,7 +39,6 @@ pub enum LostPodAction {
 /// A lost pod has no replacement of its own: the workload needs as many of its lost pods as it lacks available ones. An owner
 /// deletes first the pods that do not run, and then those that are not ready. So a pod is restored only if that order spares it.
 pub fn next_steps(pods: &[LostPod], replicas: Replicas) -> Vec<LostPodAction> {
-    let is_back = |pod: &LostPod| matches!(pod.machine, Machine::Back(_));
     let mut best_first: Vec<usize> = (0..pods.len()).collect();
     best_first.sort_by_key(|position| Reverse((is_back(&pods[*position]), pods[*position].is_ready)));
     let needed = replicas.wanted.saturating_sub(replicas.available);
@@ -49,16 +48,20 @@ pub fn next_steps(pods: &[LostPod], replicas: Replicas) -> Vec<LostPodAction> {
         let pod = pods[position];
         let is_needed = rank < needed;
         steps[position] = match pod.machine {
-            Machine::Back(time) if is_needed && (pod.is_ready || rank < not_running || time >= RACE_TIME) => {
+            MachineState::Back(time) if is_needed && (pod.is_ready || rank < not_running || time >= RACE_TIME) => {
                 LostPodAction::Restore
             }
             _ if is_needed => LostPodAction::Keep,
-            Machine::Gone { .. } => LostPodAction::Delete,
-            Machine::Back(time) if time >= CATCH_UP_TIME => LostPodAction::Delete,
-            Machine::Back(_) | Machine::Unconfirmed => LostPodAction::Wait,
+            MachineState::Gone { .. } => LostPodAction::Delete,
+            MachineState::Back(time) if time >= CATCH_UP_TIME => LostPodAction::Delete,
+            MachineState::Back(_) | MachineState::Unconfirmed => LostPodAction::Wait,
         };
     }
     steps
+}
+
+fn is_back(pod: &LostPod) -> bool {
+    matches!(pod.machine, MachineState::Back(_))
 }
 
 #[cfg(test)]
@@ -67,9 +70,9 @@ mod tests {
 
     #[test]
     fn a_lost_pod_goes_only_when_the_workload_no_longer_needs_it() {
-        let gone = LostPod { machine: Machine::Gone { is_due: true }, is_ready: true };
-        let responding = LostPod { machine: Machine::Unconfirmed, ..gone };
-        let back = |seconds, is_ready| LostPod { machine: Machine::Back(Duration::from_secs(seconds)), is_ready };
+        let gone = LostPod { machine: MachineState::Gone { is_due: true }, is_ready: true };
+        let responding = LostPod { machine: MachineState::Unconfirmed, ..gone };
+        let back = |seconds, is_ready| LostPod { machine: MachineState::Back(Duration::from_secs(seconds)), is_ready };
         // Of three wanted replicas, how many of the other pods are running and available.
         let cases: [(&[LostPod], usize, usize, &[LostPodAction]); 12] = [
             (&[gone], 3, 2, &[Keep]),

@@ -19,7 +19,7 @@ use super::{
     budget::Budget,
     controller::{Controller, FollowedPods},
     one_move::{
-        Outcome, {self},
+        MoveOutcome, {self},
     },
     policy::OnReturn,
     spread::PodsByZone,
@@ -88,9 +88,9 @@ pub async fn run(controller: &Controller, budget: &Budget) {
 }
 
 impl Mover<'_> {
-    fn end(&mut self, owner: String, outcome: Outcome) {
+    fn end(&mut self, owner: String, outcome: MoveOutcome) {
         self.moving.remove(&owner);
-        if outcome == Outcome::Failed {
+        if outcome == MoveOutcome::Failed {
             self.given_up.insert(owner);
         }
     }
@@ -181,7 +181,10 @@ impl Mover<'_> {
         let spread = Spread::of(&pods, |node| controller.nodes.get(&ObjectKey::new("", node)).map(|node| zone_of(&node)));
         let now = controller.now();
         rank_for_deletion(&mut candidates, &spread, now);
-        let Some(pod) = candidates.into_iter().next().filter(|_| workload.may_surge()) else { return Need::Nothing };
+        let Some(pod) = candidates.into_iter().next() else { return Need::Nothing };
+        if !workload.may_surge() {
+            return Need::Nothing;
+        }
         if !room.get_or_insert_with(|| controller.room()).take(&Demand::of(&pod, template), |zone| zone == target) {
             return Need::Nothing;
         }

@@ -30,7 +30,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum MoveOutcome {
     /// The old pod is gone.
     Ended,
     Failed,
@@ -44,16 +44,16 @@ enum Replacement {
     Misplaced(Arc<PodSummary>),
 }
 
-pub async fn carry_out(controller: &Controller, pod: Arc<PodSummary>) -> Outcome {
+pub async fn carry_out(controller: &Controller, pod: Arc<PodSummary>) -> MoveOutcome {
     let client = &controller.context.client;
     let key = ObjectKey::of(&*pod);
     let deadline = Instant::now() + MOVE_TIMEOUT;
     loop {
         let current = controller.pods.get(&key).filter(|current| current.metadata.uid == pod.metadata.uid);
-        let Some(pod) = current.filter(|pod| pod_status::is_active(pod)) else { return Outcome::Ended };
+        let Some(pod) = current.filter(|pod| pod_status::is_active(pod)) else { return MoveOutcome::Ended };
         let is_late = Instant::now() >= deadline;
         let step = match replacement(controller, &pod) {
-            _ if MoveStep::of(&pod).is_none() && is_late => return Outcome::Failed,
+            _ if MoveStep::of(&pod).is_none() && is_late => return MoveOutcome::Failed,
             _ if MoveStep::of(&pod).is_none() => set_step(client, &pod, Some(MoveStep::Replacing)).await.map(|()| None),
             Replacement::Misplaced(new) => {
                 give_up(controller, &pod, Some(&new), "the new pod was not scheduled to a better zone").await
@@ -93,7 +93,10 @@ fn replacement(controller: &Controller, old: &PodSummary) -> Replacement {
     let is_better = |pod: &PodSummary| controller.zone_of(pod).map(|to| by_zone.is_better_after_move(&from, &to));
     // Creation times have only whole seconds.
     let newest = others.iter().max_by_key(|pod| (pod.metadata.creation_timestamp.clone(), !is_available(pod), is_better(pod)));
-    let Some(new) = newest.filter(|_| others.len() >= workload.replicas()).cloned() else { return Replacement::Missing };
+    if others.len() < workload.replicas() {
+        return Replacement::Missing;
+    }
+    let Some(new) = newest.cloned() else { return Replacement::Missing };
     if is_better(&new) == Some(false) || is_unschedulable(&new) {
         Replacement::Misplaced(new)
     } else if others.iter().all(|pod| is_available(pod)) {
@@ -112,7 +115,7 @@ async fn drain_and_evict(
     controller: &Controller,
     old: &PodSummary,
     new: &PodSummary,
-) -> Result<Option<Outcome>, ControllerError> {
+) -> Result<Option<MoveOutcome>, ControllerError> {
     let client = &controller.context.client;
     // A pod that may not go must keep its traffic.
     if let Err(refusal) = evict(client, old, &["All"]).await {
@@ -130,7 +133,7 @@ async fn drain_and_evict(
     let message = format!("Replaced by {} in the zone {}", ObjectKey::of(new).name, controller.zone_of(new).unwrap_or_default());
     controller.context.recorder.event(old, EventKind::Normal, "MovedToZone", message);
     controller.context.config.zone_metrics.moved_pods.inc();
-    Ok(Some(Outcome::Ended))
+    Ok(Some(MoveOutcome::Ended))
 }
 
 /// Keeps the old pod. Its owner then has one pod too many, and must delete the new one: that asks no budget.
@@ -139,14 +142,14 @@ async fn give_up(
     old: &PodSummary,
     new: Option<&PodSummary>,
     why: &str,
-) -> Result<Option<Outcome>, ControllerError> {
+) -> Result<Option<MoveOutcome>, ControllerError> {
     let client = &controller.context.client;
     if let Some(new) = new {
         annotate(client, new, DELETION_COST, Some(i32::MIN.to_string())).await?;
     }
     set_step(client, old, None).await?;
     controller.context.recorder.event(old, EventKind::Warning, "NotMoved", format!("The pod stays in its zone: {why}"));
-    Ok(Some(Outcome::Failed))
+    Ok(Some(MoveOutcome::Failed))
 }
 
 /// Sets the mark, or removes it.

@@ -1,4 +1,5 @@
-//! Follows which machines are gone or back, and decides when the pods of a lost machine are due for replacement. No I/O and no clock.
+//! Follows which machines are gone or back, and decides when the pods of a lost machine are due for replacement. No I/O and no
+//! clock.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -7,7 +8,8 @@ use std::{
 
 use tokio::time::Instant;
 
-/// How long most of a zone must be lost. Its traffic has gone elsewhere by then, and a network that recovers at once starts no pod.
+/// How long most of a zone must be lost. Its traffic has gone elsewhere by then, and a network that recovers at once starts no
+/// pod.
 const ZONE_DELAY: Duration = Duration::from_secs(2);
 /// The same for a single machine, which costs less capacity. Many reboots and live migrations end within this time.
 const MACHINE_DELAY: Duration = Duration::from_secs(15);
@@ -25,7 +27,7 @@ pub struct ObservedNode<'a> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Machine {
+pub enum MachineState {
     /// Its loss is confirmed right now.
     Gone { is_due: bool },
     /// Its node sends no heartbeats, but the machine may be running.
@@ -58,7 +60,6 @@ pub struct Outages {
 impl Outages {
     /// `nodes` are all nodes of the cluster. The limit does not apply to a zone that has lost most of its machines.
     pub fn update(&mut self, nodes: &[ObservedNode<'_>], machines_per_minute: usize, now: Instant) {
-        let is_gone = |node: &ObservedNode<'_>| node.is_unknown && node.is_confirmed;
         let mut zones: HashMap<&str, ZoneCounts> = HashMap::new();
         for node in nodes {
             let zone = zones.entry(node.zone).or_default();
@@ -99,13 +100,17 @@ impl Outages {
     }
 
     /// A node that does not exist counts as unconfirmed. The garbage collector deletes its pods.
-    pub fn machine(&self, node: &str, now: Instant) -> Machine {
+    pub fn machine(&self, node: &str, now: Instant) -> MachineState {
         match self.records.get(node) {
-            Some(Record::Gone { is_due, .. }) => Machine::Gone { is_due: *is_due },
-            Some(Record::Back { since }) => Machine::Back(now - *since),
-            Some(Record::Unconfirmed) | None => Machine::Unconfirmed,
+            Some(Record::Gone { is_due, .. }) => MachineState::Gone { is_due: *is_due },
+            Some(Record::Back { since }) => MachineState::Back(now - *since),
+            Some(Record::Unconfirmed) | None => MachineState::Unconfirmed,
         }
     }
+}
+
+fn is_gone(node: &ObservedNode<'_>) -> bool {
+    node.is_unknown && node.is_confirmed
 }
 
 #[cfg(test)]
@@ -126,7 +131,7 @@ mod tests {
             };
             outages.update(&NODES.map(observe), machines_per_minute, now);
             let due: Vec<&str> =
-                NODES.into_iter().filter(|name| outages.machine(name, now) == Machine::Gone { is_due: true }).collect();
+                NODES.into_iter().filter(|name| outages.machine(name, now) == MachineState::Gone { is_due: true }).collect();
             assert_eq!(due.join(" "), *expected, "at {second}");
         }
     }

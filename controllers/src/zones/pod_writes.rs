@@ -21,7 +21,7 @@ use crate::{
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Write {
+pub enum LostPodWrite {
     MarkLost,
     MarkNotReady,
     Restore,
@@ -31,14 +31,14 @@ pub enum Write {
 }
 
 /// Each write of a status fails if the pod has changed since it was read.
-pub async fn carry_out(controller: &Controller, pod: &PodSummary, write: Write) {
+pub async fn carry_out(controller: &Controller, pod: &PodSummary, write: LostPodWrite) {
     let context = &controller.context;
     let written = match write {
-        Write::MarkLost => mark_lost(controller, pod).await,
-        Write::MarkNotReady => return mark_not_ready(&context.client, &context.recorder, pod, controller.now()).await,
-        Write::Restore => restore(context, pod).await,
-        Write::Delete => delete(controller, pod).await,
-        Write::AllowPreemption => allow_preemption(&context.client, pod).await,
+        LostPodWrite::MarkLost => mark_lost(controller, pod).await,
+        LostPodWrite::MarkNotReady => return mark_not_ready(&context.client, &context.recorder, pod, controller.now()).await,
+        LostPodWrite::Restore => restore(context, pod).await,
+        LostPodWrite::Delete => delete(controller, pod).await,
+        LostPodWrite::AllowPreemption => allow_preemption(&context.client, pod).await,
     };
     match written {
         Ok(()) => {}

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use k8s_openapi::{
     api::core::v1::{Taint, Toleration},
-    apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time},
+    apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use trireme_controlloop::meta::annotation;
 use trireme_placement::{nodes, zones::ZonePolicySpec};
@@ -35,13 +35,14 @@ pub enum WhenFull {
 }
 
 impl WhenFull {
-    /// Whether the replacement of a pod may preempt others. `taints` are those of the lost pod's node.
+    /// Whether the replacement of a pod may preempt others. `taints` are the taints of the lost pod's node.
     pub fn allows_preemption(self, taints: &[Taint], now: Timestamp) -> bool {
         let mut evicting = taints.iter().filter(|taint| taint.key == UNREACHABLE && taint.effect == "NoExecute");
-        let has_expired = |added: &Time| now.duration_since(added.0).as_secs() > ADMITTED_TOLERATION_SECONDS;
         match self {
             WhenFull::Preempt => true,
-            WhenFull::PreemptLater => evicting.any(|taint| taint.time_added.as_ref().is_some_and(has_expired)),
+            WhenFull::PreemptLater => evicting.any(|taint| {
+                taint.time_added.as_ref().is_some_and(|added| now.duration_since(added.0).as_secs() > ADMITTED_TOLERATION_SECONDS)
+            }),
             WhenFull::Wait => false,
         }
     }
@@ -114,7 +115,7 @@ pub struct ClusterPolicy {
 }
 
 impl ClusterPolicy {
-    /// The defaults are those of `crds.yaml`, for a cluster without a ZonePolicy.
+    /// The defaults are the same as in `crds.yaml`, for a cluster without a ZonePolicy.
     pub fn of(spec: &ZonePolicySpec) -> ClusterPolicy {
         ClusterPolicy {
             for_pods: Policy {
@@ -146,20 +147,26 @@ pub fn problems(object: &ObjectMeta) -> Vec<String> {
         (ON_RETURN, |text| on_return(text).is_some(), "move or stay"),
         (NOT_READY_AFTER, |text| delay(text).is_some(), "a time such as 5s"),
     ];
-    let report_problem = |(key, is_valid, expected): (&str, IsValid, &str)| {
-        let text: String = annotation(object, key).filter(|text| !is_valid(text))?.chars().take(40).collect();
-        Some(format!("The annotation {key} has no effect: {text:?} must be {expected}"))
-    };
-    rules.into_iter().filter_map(report_problem).collect()
+    let mut problems = Vec::new();
+    for (key, is_valid, expected) in rules {
+        if let Some(text) = annotation(object, key)
+            && !is_valid(text)
+        {
+            let text: String = text.chars().take(40).collect();
+            problems.push(format!("The annotation {key} has no effect: {text:?} must be {expected}"));
+        }
+    }
+    problems
 }
 
 /// Whether somebody has said how long the pod stays on an unreachable node. Without its template, a user's 300 s cannot be told
-/// from those of admission.
+/// from the default that admission adds.
 pub fn has_own_toleration(of_pod: &[Toleration], of_template: &[Toleration]) -> bool {
     let taint = Taint { key: UNREACHABLE.to_owned(), effect: "NoExecute".to_owned(), ..Taint::default() };
     let taint = nodes::Taint::new(&taint);
     let applies = |toleration: &&Toleration| {
-        nodes::Toleration::new(toleration).zip(taint.as_ref()).is_some_and(|(toleration, taint)| toleration.tolerates(taint))
+        let Some(taint) = &taint else { return false };
+        nodes::Toleration::new(toleration).is_some_and(|toleration| toleration.tolerates(taint))
     };
     let seconds: Vec<Option<i64>> = of_pod.iter().filter(applies).map(|toleration| toleration.toleration_seconds).collect();
     seconds != [Some(ADMITTED_TOLERATION_SECONDS)] || of_template.iter().any(|toleration| applies(&toleration))

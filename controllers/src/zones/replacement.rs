@@ -16,8 +16,8 @@ use trireme_placement::{eviction_marks::is_protected, nodes::taints, pod_summary
 use super::{
     controller::{Controller, FollowedPods},
     lost_pods::{LostPod, LostPodAction, Replicas, next_steps},
-    outages::{Machine, ObservedNode, Outages},
-    pod_writes::{self, Write},
+    outages::{MachineState, ObservedNode, Outages},
+    pod_writes::{self, LostPodWrite},
     policy::{Fate, PodOnSilentNode, has_own_toleration},
     state::are_most_down,
     suspicion::Suspicion,
@@ -50,7 +50,7 @@ struct Replacer<'a> {
 /// What one pass has decided.
 #[derive(Default)]
 struct Plan {
-    writes: Vec<(Arc<PodSummary>, Write)>,
+    writes: Vec<(Arc<PodSummary>, LostPodWrite)>,
     held: Held,
     visited_pods: usize,
 }
@@ -73,7 +73,8 @@ pub async fn run(controller: &Controller, suspicion: &Suspicion) {
         nodes.retain(|node| is_unknown(node));
         let Plan { writes, held, visited_pods } = replacer.plan(&nodes);
         controller.context.held_pods.set(held);
-        let write = |(pod, write): (Arc<PodSummary>, Write)| async move { pod_writes::carry_out(controller, &pod, write).await };
+        let write =
+            |(pod, write): (Arc<PodSummary>, LostPodWrite)| async move { pod_writes::carry_out(controller, &pod, write).await };
         futures::stream::iter(writes).for_each_concurrent(CONCURRENT_REQUESTS, write).await;
         sleep(pause::after_pods(visited_pods, pause::after_nodes(controller.nodes.count(), MIN_PAUSE))).await;
         tokio::select! {
@@ -85,8 +86,11 @@ pub async fn run(controller: &Controller, suspicion: &Suspicion) {
 }
 
 fn takes_pods(node: &Node) -> bool {
-    let is_closing = |key: &str| [UNREACHABLE, "node.kubernetes.io/not-ready"].contains(&key);
-    !taints(node).iter().any(|taint| taint.effect == "NoSchedule" && is_closing(&taint.key))
+    !taints(node).iter().any(|taint| taint.effect == "NoSchedule" && is_unready_taint(&taint.key))
+}
+
+fn is_unready_taint(key: &str) -> bool {
+    [UNREACHABLE, "node.kubernetes.io/not-ready"].contains(&key)
 }
 
 impl Replacer<'_> {
@@ -143,13 +147,13 @@ impl Replacer<'_> {
                 on_loss: policy.on_loss,
                 has_own_toleration: has_own_toleration(of_pod, of_template),
                 is_replaceable: !is_protected(&pod.metadata) && workload.is_some_and(|workload| workload.may_run_twice(&pod)),
-                is_due: machine == Machine::Gone { is_due: true } && !plan.held.keeps_all,
+                is_due: machine == MachineState::Gone { is_due: true } && !plan.held.keeps_all,
                 is_zone_down,
                 silent_for,
             };
             match facts.fate() {
                 Fate::Replace if !is_lost(&pod) => {
-                    plan.writes.push((pod, Write::MarkLost));
+                    plan.writes.push((pod, LostPodWrite::MarkLost));
                     // A second write would conflict with the first one.
                     continue;
                 }
@@ -158,8 +162,8 @@ impl Replacer<'_> {
             }
             match policy.not_ready_after {
                 Some(delay) if silent_for < delay => _ = plan.held.kept_ready.insert(uid(&pod.metadata).to_owned()),
-                Some(_) if matches!(machine, Machine::Gone { .. }) && pod_status::is_ready(&pod) => {
-                    plan.writes.push((pod, Write::MarkNotReady));
+                Some(_) if matches!(machine, MachineState::Gone { .. }) && pod_status::is_ready(&pod) => {
+                    plan.writes.push((pod, LostPodWrite::MarkNotReady));
                 }
                 _ => {}
             }
@@ -181,14 +185,15 @@ impl Replacer<'_> {
             match step {
                 LostPodAction::Keep => _ = plan.held.kept.insert(uid(&pod.metadata).to_owned()),
                 LostPodAction::Wait => {}
-                LostPodAction::Delete => plan.writes.push((pod, Write::Delete)),
-                LostPodAction::Restore => plan.writes.push((pod, Write::Restore)),
+                LostPodAction::Delete => plan.writes.push((pod, LostPodWrite::Delete)),
+                LostPodAction::Restore => plan.writes.push((pod, LostPodWrite::Restore)),
             }
         }
         // The owner is about to delete the pods that it has too many of.
         let surplus =
             workload.as_ref().map_or(0, |workload| self.counted_pods(workload).len().saturating_sub(workload.replicas()));
-        plan.writes.extend(replacements.into_iter().skip(waiting_for_room + surplus).map(|pod| (pod, Write::AllowPreemption)));
+        plan.writes
+            .extend(replacements.into_iter().skip(waiting_for_room + surplus).map(|pod| (pod, LostPodWrite::AllowPreemption)));
     }
 
     fn counted_pods(&self, workload: &Workload) -> Vec<Arc<PodSummary>> {
@@ -202,7 +207,7 @@ impl Replacer<'_> {
         let mut others = self.counted_pods(workload);
         plan.visited_pods += others.len();
         // A pod on a silent node may still show as ready.
-        others.retain(|pod| matches!(machine(pod), Machine::Back(_)));
+        others.retain(|pod| matches!(machine(pod), MachineState::Back(_)));
         let now = self.controller.now();
         let replicas = Replicas {
             wanted: workload.replicas(),

@@ -1,10 +1,14 @@
-//! Follows the reports and the heartbeats of nodes, and makes a node Unknown as soon as the evidence says that its machine is gone.
-//! From there on, the node controller does what it does after a grace period, except that it does not evict pods any sooner.
+//! Follows the reports and the heartbeats of nodes, and makes a node Unknown as soon as the evidence says that its machine is
+//! gone. From there on, the node controller does what it does after a grace period, except that it does not evict pods any
+//! sooner.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::StreamExt;
-use k8s_openapi::api::{coordination::v1::Lease, core::v1::Node};
+use k8s_openapi::{
+    api::{coordination::v1::Lease, core::v1::Node},
+    apimachinery::pkg::apis::meta::v1::MicroTime,
+};
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, watch},
@@ -60,11 +64,10 @@ impl Suspicion {
             return;
         }
         let node = name(&lease.metadata);
-        let renewed = |lease: &Lease| lease.spec.as_ref()?.renew_time.clone();
         let mut evidence = self.evidence.lock();
         match change {
             Change::Deleted(_) => return evidence.forget(node),
-            Change::Updated { old, .. } if renewed(old) != renewed(lease) => {
+            Change::Updated { old, .. } if renew_time(old) != renew_time(lease) => {
                 evidence.hear(node, Instant::now(), self.heartbeat_interval(Some(lease)));
             }
             Change::Added(_) | Change::Updated { .. } => {}
@@ -75,7 +78,8 @@ impl Suspicion {
         }
     }
 
-    /// Only a node itself makes its Node ready, so that is a heartbeat too. Readiness also decides whose reports count, and against whom.
+    /// Only a node itself makes its Node ready, so that is a heartbeat too. Readiness also decides whose reports count, and
+    /// against whom.
     fn node_changed(&self, change: &Change<Node>) {
         let Change::Updated { old, new } = change else { return };
         if is_ready(old) != is_ready(new) {
@@ -130,6 +134,10 @@ impl Suspicion {
     pub fn fast_failover<'a>(&self, nodes: &[Arc<Node>], labels: impl Iterator<Item = &'a str>) -> Vec<ZoneCondition> {
         self.evidence.lock().fast_failover(&facts(nodes), labels)
     }
+}
+
+fn renew_time(lease: &Lease) -> Option<&MicroTime> {
+    lease.spec.as_ref()?.renew_time.as_ref()
 }
 
 fn facts(nodes: &[Arc<Node>]) -> Vec<NodeFacts<'_>> {

@@ -89,7 +89,7 @@ fn notify_of_node_changes(controller: &Controller) -> Arc<Notify> {
 /// The number of unfinished pods on each node, from now on.
 async fn count_pods(pods: &Informer<PodSummary>) -> Arc<Mutex<HashMap<String, u32>>> {
     fn counted_on(pod: &Arc<PodSummary>) -> Option<&str> {
-        node_of(pod).filter(|_| !pod_status::is_finished(pod))
+        if pod_status::is_finished(pod) { None } else { node_of(pod) }
     }
     let counts: Arc<Mutex<HashMap<String, u32>>> = Arc::default();
     let followed = counts.clone();
@@ -157,8 +157,7 @@ fn observe(controller: &Controller, suspicion: &Suspicion, before: &Zones, pods_
 
 fn announce(controller: &Controller, objects: &Informer<Zone>, before: &Zones, zones: &Zones) {
     let metrics = &controller.context.config.zone_metrics;
-    let series = |zones: &Zones| -> Vec<_> { zones.values().map(|zone| (zone.label.clone(), zone.links.len())).collect() };
-    if series(before) != series(zones) {
+    if metric_series(before) != metric_series(zones) {
         metrics.forget_zones();
     }
     for (label, zone) in zones {
@@ -179,6 +178,10 @@ fn announce(controller: &Controller, objects: &Informer<Zone>, before: &Zones, z
             controller.context.recorder.event(&*object, kind, reason, message);
         }
     }
+}
+
+fn metric_series(zones: &Zones) -> Vec<(String, usize)> {
+    zones.values().map(|zone| (zone.label.clone(), zone.links.len())).collect()
 }
 
 fn announce_evacuation(controller: &Controller, objects: &Informer<Zone>, former: Option<&ZoneStatus>, zone: &ZoneStatus) {

@@ -1,5 +1,5 @@
-//! The pods that the zone policy exempts from what Kubernetes does to the pods of an unreachable node. The controller of zones decides
-//! that, and the controllers of the nodes' life cycle ask.
+//! The pods that the zone policy exempts from what Kubernetes does to the pods of an unreachable node. The controller of zones
+//! decides that, and the controllers of the nodes' life cycle ask.
 
 use std::{collections::HashSet, sync::Arc};
 
