@@ -75,5 +75,5 @@ trireme resume node-1
 
 wait_for_agent
 trireme kill node-1
-expect_reset 'after the crash of an agent that had a pod with state'
+expect_reset 'after the crash of an agent that had a stateful pod'
 echo 'The watchdog works.'

@@ -89,8 +89,10 @@ mod tests {
         assert_eq!(parse("log/append/after").unwrap(), ("log/append/after", 1));
         assert_eq!(parse("log/append/after:3").unwrap(), ("log/append/after", 3));
         for wrong in ["log/append/after:", "log/append/after:0", "log/append/after:x"] {
-            assert!(parse(wrong).is_err(), "{wrong}");
+            let error = parse(wrong).unwrap_err().to_string();
+            assert!(error.contains("is not a number of at least 1"), "{wrong}: {error}");
         }
-        assert!(arm("no/such/point").is_err());
+        let error = arm("no/such/point").unwrap_err().to_string();
+        assert!(error.contains("no/such/point"), "{error}");
     }
 }

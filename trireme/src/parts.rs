@@ -37,15 +37,12 @@ impl Part {
 }
 
 impl FromStr for Part {
-    type Err = String;
+    type Err = anyhow::Error;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> anyhow::Result<Self> {
         let known: Vec<&str> = names().collect();
-        if known.contains(&text) {
-            Ok(Self(text.to_owned()))
-        } else {
-            Err(format!("there is no component `{text}`; the components are {}", known.join(", ")))
-        }
+        anyhow::ensure!(known.contains(&text), "there is no component `{text}`; the components are {}", known.join(", "));
+        Ok(Self(text.to_owned()))
     }
 }
 

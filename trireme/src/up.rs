@@ -60,7 +60,7 @@ pub async fn run(args: UpArgs, security: &SecuritySettings, now: Timestamp) -> R
     layout.check_socket_path()?;
     parse_api_switches(&args.api_switches)?;
     for part in args.disable.iter().flatten() {
-        part.parse::<Part>().map_err(Error::msg).context("--disable")?;
+        part.parse::<Part>().context("--disable")?;
     }
     if let Some(amounts) = &args.node_capacity {
         amounts.parse::<ResourceAmounts>().map_err(Error::msg).context("--node-capacity")?;

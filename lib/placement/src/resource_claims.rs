@@ -8,7 +8,10 @@ use k8s_openapi::{
     },
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
-use trireme_controlloop::meta::{controller_of, name, namespace};
+use trireme_controlloop::{
+    ObjectKey,
+    meta::{controller_of, name, namespace},
+};
 
 /// On an allocated claim. The scheduler adds it, and the controller removes it with the allocation.
 pub const DELETE_PROTECTION: &str = "resource.kubernetes.io/delete-protection";
@@ -77,16 +80,19 @@ impl PodResourceClaims {
     }
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("ResourceClaim {claim} was not created for Pod {}/{pod_name} (Pod is not owner)", claim.namespace)]
+pub struct ResourceClaimNotOwned {
+    claim: ObjectKey,
+    pod_name: String,
+}
+
 /// Keeps a pod from using a claim that only happens to have the name of its generated one.
-///
-/// # Errors
-/// Kubernetes' message, if the pod does not own the claim.
-pub fn check_owner(claim: &ObjectMeta, pod_name: &str, pod_uid: &str) -> Result<(), String> {
+pub fn check_owner(claim: &ObjectMeta, pod_name: &str, pod_uid: &str) -> Result<(), ResourceClaimNotOwned> {
     if controller_of(claim).is_some_and(|owner| owner.uid == pod_uid) {
         return Ok(());
     }
-    let namespace = namespace(claim);
-    Err(format!("ResourceClaim {namespace}/{} was not created for Pod {namespace}/{pod_name} (Pod is not owner)", name(claim)))
+    Err(ResourceClaimNotOwned { claim: ObjectKey::new(namespace(claim), name(claim)), pod_name: pod_name.to_owned() })
 }
 
 pub fn consumers(claim: &ResourceClaim) -> &[ResourceClaimConsumerReference] {

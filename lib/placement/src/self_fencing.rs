@@ -1,6 +1,6 @@
 //! What nodes and the leader agree on for self-fencing. `docs/decisions/029-self-fencing.md` explains why it is safe.
 //!
-//! A node runs its pods with state only while it holds a lease. It renews the lease whenever it learns that its Node does not have
+//! A node runs its stateful pods only while it holds a lease. It renews the lease whenever it learns that its Node does not have
 //! the fencing taint: from a master, or else from enough of its peers. The leader sets the taint, waits until too few peers are
 //! unaware of it to renew the lease, and then waits for the lease to end.
 
@@ -26,7 +26,7 @@ const CLOCK_RATE_MARGIN: f64 = 1.1;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SelfFencing {
-    /// How long its pods with state can keep running after the last renewal of its lease.
+    /// How long its stateful pods can keep running after the last renewal of its lease.
     pub stops_within_seconds: u32,
     /// The nodes that it asks when no master responds.
     pub peers: BTreeSet<String>,

@@ -5,6 +5,17 @@ use std::{fmt, str::FromStr};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha2::{Digest, Sha256};
 
+/// A setting or an argument that names a member or a cluster is invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MemberParseError {
+    #[error("`{0}` is not a hexadecimal number of up to 16 digits")]
+    Id(String),
+    #[error("`{0}` is not of the form name=host:port")]
+    InitialMember(String),
+    #[error("{}", .0.join("; "))]
+    ClusterId(Vec<String>),
+}
+
 /// The permanent id of a member, and of its data directory. It is written as a hexadecimal number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MemberId(pub u64);
@@ -27,10 +38,10 @@ impl From<u64> for MemberId {
 }
 
 impl FromStr for MemberId {
-    type Err = String;
+    type Err = MemberParseError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        u64::from_str_radix(text, 16).map(Self).map_err(|_| format!("`{text}` is not a hexadecimal number of up to 16 digits"))
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        u64::from_str_radix(text, 16).map(Self).map_err(|_| MemberParseError::Id(text.to_owned()))
     }
 }
 
@@ -65,16 +76,18 @@ pub struct InitialMember {
 }
 
 impl FromStr for InitialMember {
-    type Err = String;
+    type Err = MemberParseError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        let wanted = || format!("`{text}` is not of the form name=host:port");
-        let (name, peer_address) = text.split_once('=').ok_or_else(wanted)?;
-        let (host, port) = peer_address.rsplit_once(':').ok_or_else(wanted)?;
-        if name.is_empty() || host.is_empty() || port.parse::<u16>().is_err() {
-            return Err(wanted());
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if let Some((name, peer_address)) = text.split_once('=')
+            && let Some((host, port)) = peer_address.rsplit_once(':')
+            && !name.is_empty()
+            && !host.is_empty()
+            && port.parse::<u16>().is_ok()
+        {
+            return Ok(Self { name: name.to_owned(), peer_address: peer_address.to_owned() });
         }
-        Ok(Self { name: name.to_owned(), peer_address: peer_address.to_owned() })
+        Err(MemberParseError::InitialMember(text.to_owned()))
     }
 }
 
@@ -91,7 +104,7 @@ impl Serialize for InitialMember {
 }
 
 /// Parses the id of a cluster, which is a part of the masters' DNS names.
-pub fn cluster_id(text: &str) -> Result<String, String> {
+pub fn cluster_id(text: &str) -> Result<String, MemberParseError> {
     let wrong = crate::names::is_dns1123_label(text);
-    if wrong.is_empty() { Ok(text.to_owned()) } else { Err(wrong.join("; ")) }
+    if wrong.is_empty() { Ok(text.to_owned()) } else { Err(MemberParseError::ClusterId(wrong)) }
 }

@@ -49,7 +49,8 @@ pub async fn wanted(client: &Client, pod: &Pod) -> Result<Vec<PreparedClaim>, Dr
         let claim = from_api(&format!("fetch ResourceClaim {name}"), claims.get(name)).await?;
         let uid = claim.uid().unwrap_or_default();
         if matches!(entry, ClaimName::Generated(_)) {
-            check_owner(&claim.metadata, &pod.name_any(), model::uid(pod)).map_err(DriverError::Refused)?;
+            check_owner(&claim.metadata, &pod.name_any(), model::uid(pod))
+                .map_err(|error| DriverError::Refused(error.to_string()))?;
         }
         if !is_reserved_for(&claim, model::uid(pod)) {
             let text = format!("pod {} ({}) is not allowed to use ResourceClaim {name} ({uid})", pod.name_any(), model::uid(pod));

@@ -9,6 +9,7 @@ use axum::{
     response::Response,
 };
 use http::StatusCode;
+use trireme_containers::runtime::RuntimeError;
 use trireme_transport::streams::{
     Connection,
     port_forward::{self, Dial},
@@ -25,8 +26,10 @@ struct PodPorts {
 }
 
 impl Dial for PodPorts {
-    async fn dial(&self, port: u16) -> Result<Connection, String> {
-        self.agent.runtime.dial(&self.sandbox, port).await.map_err(|error| error.to_string())
+    type Error = RuntimeError;
+
+    async fn dial(&self, port: u16) -> Result<Connection, RuntimeError> {
+        self.agent.runtime.dial(&self.sandbox, port).await
     }
 }
 

@@ -9,7 +9,7 @@ use trireme_controlloop::error::message;
 use trireme_placement::{
     nodes::NodeTerm,
     volumes::{
-        ClaimExt, VolumeExt, check_ephemeral_owner,
+        ClaimExt, PvcNotOwned, VolumeExt, check_ephemeral_owner,
         migration::{MigrationError, translate_object},
     },
 };
@@ -45,8 +45,8 @@ enum ClaimProblem {
     #[error("failed to fetch {object} from API server: {}", message(.cause))]
     Api { object: &'static str, cause: Box<kube::Error> },
     /// The claim of an ephemeral volume was not created for this pod. The scheduler reports the same message.
-    #[error("{reason}")]
-    NotOwnedByPod { reason: String },
+    #[error(transparent)]
+    NotOwnedByPod(PvcNotOwned),
     #[error("PVC is being deleted")]
     BeingDeleted,
     #[error("PVC is not bound")]
@@ -120,8 +120,7 @@ impl Claims<'_> {
 
 fn bound_volume<'a>(pod: &Pod, volume: &Volume, claim: &'a PersistentVolumeClaim) -> Result<&'a str, ClaimProblem> {
     if volume.ephemeral.is_some() {
-        check_ephemeral_owner(claim, &pod.name_any(), &pod.uid().unwrap_or_default())
-            .map_err(|reason| ClaimProblem::NotOwnedByPod { reason: reason.to_string() })?;
+        check_ephemeral_owner(claim, &pod.name_any(), &pod.uid().unwrap_or_default()).map_err(ClaimProblem::NotOwnedByPod)?;
     }
     if claim.metadata.deletion_timestamp.is_some() && !claim.finalizers().iter().any(|name| name == PROTECTION_FINALIZER) {
         return Err(ClaimProblem::BeingDeleted);

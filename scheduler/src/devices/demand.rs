@@ -271,7 +271,7 @@ fn usable_claim<'a>(pod: &PodInfo, used: &UsedClaim, view: &'a DeviceView) -> Re
         return Err(DeviceObstacle::Claim(format!("resourceclaim {name:?} is being deleted")));
     }
     if is_generated {
-        check_owner(&entry.claim.metadata, &pod.name, &pod.uid).map_err(DeviceObstacle::Claim)?;
+        check_owner(&entry.claim.metadata, &pod.name, &pod.uid).map_err(|error| DeviceObstacle::Claim(error.to_string()))?;
     }
     if entry.has_room_for(&pod.uid) { Ok(entry) } else { Err(DeviceObstacle::Claim("resourceclaim in use".to_owned())) }
 }

@@ -1,5 +1,7 @@
 //! Why a pod's volumes keep it from being bound. The messages go into the pod's events, and follow Kubernetes' where it has one.
 
+use trireme_placement::volumes::PvcNotOwned;
+
 /// Why a pod's PVCs rule out every node.
 #[derive(Debug, thiserror::Error)]
 pub enum PvcError {
@@ -7,9 +9,9 @@ pub enum PvcError {
     NotFound(String),
     #[error("waiting for ephemeral volume controller to create the persistentvolumeclaim {0:?}")]
     EphemeralNotCreated(String),
-    /// The PVC of an ephemeral volume belongs to another pod. The message comes from `trireme_placement`.
+    /// The PVC of an ephemeral volume belongs to another pod.
     #[error("{0}")]
-    EphemeralNotOwned(String),
+    EphemeralNotOwned(PvcNotOwned),
     #[error("persistentvolumeclaim {pvc:?} bound to non-existent persistentvolume {volume:?}")]
     Lost { pvc: String, volume: String },
     #[error("persistentvolumeclaim {0:?} is being deleted")]

@@ -1,4 +1,4 @@
-//! The guestbook of many tutorials: people reach it in every way that Kubernetes offers, also while a node dies.
+//! The guestbook of many tutorials: people reach it in every way that Kubernetes offers, even while a node dies.
 
 use std::{process::Command, time::Duration};
 

@@ -98,7 +98,8 @@ async fn masters_are_added_and_removed_while_clients_write() {
     assert_eq!(members(&cluster).into_keys().collect::<Vec<_>>(), ["master-3"]);
     // The masters refuse a removal that is repeated after a lost response. The command succeeds all the same.
     let gone = all_five.find("master-5").unwrap();
-    assert!(client.remove_member(gone.id.0).await.is_err());
+    let error = client.remove_member(gone.id.0).await.unwrap_err();
+    assert!(format!("{error:#}").contains("not found"), "{error:#}");
     remove_member(&client, &all_five, gone.id.0, &gone.name).await.unwrap();
     let contexts = cluster.kubectl().ok(&["config", "get-contexts", "--output", "name"]);
     assert_eq!(contexts.lines().collect::<Vec<_>>(), ["master-3", "trireme"], "the contexts of removed masters are removed");

@@ -67,7 +67,9 @@ async fn ask_all(config: &Config, method: Method, query: &str, archive: Option<&
     for (response, node) in asking.buffered(CONCURRENT_NODES).collect::<Vec<_>>().await {
         match response {
             Ok(images) => {
-                images.into_iter().for_each(|image| responses.nodes_by_image.entry(image).or_default().push(node.clone()))
+                for image in images {
+                    responses.nodes_by_image.entry(image).or_default().push(node.clone());
+                }
             }
             Err(error) => responses.failures.push(format!("{node}: {error:#}")),
         }

@@ -99,10 +99,13 @@ pub async fn run(mut settings: NodeSettings, stop: CancellationToken) -> Result<
     }
     let has_real_pods = runtime.kind() == RuntimeKind::Real;
     let enabled = |part| is_enabled(&settings.disable, part);
-    let enforcer = network.as_ref().filter(|_| enabled(POLICIES_PART)).map(|network| {
-        let config = PolicyConfig { node_name: settings.name.clone(), serves_dns: enabled(DNS) };
-        network.enforce_policies(&informers, client.clone(), config)
-    });
+    let enforcer = match &network {
+        Some(network) if enabled(POLICIES_PART) => {
+            let config = PolicyConfig { node_name: settings.name.clone(), serves_dns: enabled(DNS) };
+            Some(network.enforce_policies(&informers, client.clone(), config))
+        }
+        _ => None,
+    };
     config.annotations.insert(ENFORCES_POLICIES.to_owned(), enforcer.as_ref().map(|_| "enforced".to_owned()));
     let place = if network.is_some() { IN_POD_RANGE } else { AT_NODE_ADDRESS };
     config.annotations.insert(RUNS_GATEWAY.to_owned(), (has_real_pods && enabled(GATEWAY_PART)).then(|| place.to_owned()));

@@ -73,7 +73,7 @@ fn check_is_complete(path: &Path, command: &Command, flags: &[OsString]) -> Resu
     Err(clap::Error::raw(error.kind(), format!("{}: add the missing settings: {}\n", path.display(), names.join(", "))))
 }
 
-/// The text of a settings file after adding those of `given` that have a value. `None` if they change nothing.
+/// The text of a settings file after adding the settings in `given` that have a value. `None` if they change nothing.
 pub fn changed_config_file(path: &Path, given: &impl Serialize) -> Result<Option<String>> {
     let mut settings = if path.exists() { settings_file::read(path)? } else { Map::new() };
     let mut changes: Map<String, Value> = serde_json::from_value(serde_json::to_value(given)?)?;

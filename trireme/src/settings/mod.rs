@@ -346,12 +346,12 @@ pub struct NodeLabel {
 }
 
 impl std::str::FromStr for NodeLabel {
-    type Err = String;
+    type Err = Error;
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        let (key, value) = text.split_once('=').ok_or_else(|| format!("`{text}` is not of the form key=value"))?;
+    fn from_str(text: &str) -> Result<Self> {
+        let (key, value) = text.split_once('=').with_context(|| format!("`{text}` is not of the form key=value"))?;
         if !trireme_primitives::node_labels::is_settable_by_node(key) {
-            return Err(format!("a node may not give itself the label `{key}`: set it with `kubectl label node`"));
+            anyhow::bail!("a node may not give itself the label `{key}`: set it with `kubectl label node`");
         }
         Ok(Self { key: key.to_owned(), value: value.to_owned() })
     }

@@ -51,11 +51,10 @@ pub fn review(definition: &Command, arguments: &[OsString]) -> Review {
     let is_tie_breaker = command.get_name() == "master" && matches!(matches.try_get_one("tie_breaker"), Ok(Some(true)));
     for argument in command.get_arguments() {
         let id = argument.get_id().as_str();
-        let Some(name) =
-            argument.get_long().filter(|_| matches.value_source(id).is_some_and(|from| from != ValueSource::DefaultValue))
-        else {
+        let Some(name) = argument.get_long() else { continue };
+        if matches.value_source(id).is_none_or(|from| from == ValueSource::DefaultValue) {
             continue;
-        };
+        }
         if is_tie_breaker && !OF_ANY_MEMBER.contains(&name) && !TIE_BREAKER_SETTINGS.contains(&name) {
             review.warnings.push(format!("{name} has no effect on a tie-breaker"));
         }

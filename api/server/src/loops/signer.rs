@@ -12,7 +12,7 @@ use trireme_schema::json::Json;
 use trireme_storage::model::Revision;
 use trireme_transport::certificates::{
     CertificateAuthority, Lifetime, Subject, VerifiedRequest,
-    signers::{Signer, check_server_names},
+    signers::{Signer, SignerError, check_server_names},
 };
 
 use super::changes::Changes;
@@ -110,7 +110,7 @@ async fn sign(server: &ApiServer, config: &SignerConfig, write: &Write<'_>, requ
     let verified = match verify(signer, request, &usages, &masters) {
         Ok(verified) => verified,
         Err(why) => {
-            set_condition(&mut changed, "Failed", ["True", "SignerValidationFailure", &why], now);
+            set_condition(&mut changed, "Failed", ["True", "SignerValidationFailure", &why.to_string()], now);
             return write.edit(Part::Status, &|stored| stored.clone_from(&changed)).await;
         }
     };
@@ -122,8 +122,7 @@ async fn sign(server: &ApiServer, config: &SignerConfig, write: &Write<'_>, requ
     Ok(())
 }
 
-/// The error is the message of the condition `Failed`.
-fn verify(signer: Signer, request: &Value, usages: &[&str], masters: &Subject) -> Result<VerifiedRequest, String> {
+fn verify(signer: Signer, request: &Value, usages: &[&str], masters: &Subject) -> Result<VerifiedRequest, SignerError> {
     let verified = signer.accept(&request_der(request), usages)?;
     if signer == Signer::NodeServer {
         check_server_names(&verified.alternative_names, masters)?;

@@ -10,7 +10,7 @@ mod write;
 
 pub use index::{Assumable, VolumeIndex, mismatch};
 pub use objects::{
-    BIND_COMPLETED, BOUND_BY_CONTROLLER, Claim, ClaimExt, ClassExt, PROVISIONED_BY, SELECTED_NODE, STORAGE_PROVISIONER, Volume,
-    VolumeExt, check_ephemeral_owner, storage_bytes,
+    BIND_COMPLETED, BOUND_BY_CONTROLLER, Claim, ClaimExt, ClassExt, PROVISIONED_BY, PvcNotOwned, SELECTED_NODE,
+    STORAGE_PROVISIONER, Volume, VolumeExt, check_ephemeral_owner, storage_bytes,
 };
 pub use write::VolumeWrite;

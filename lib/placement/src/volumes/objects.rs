@@ -172,13 +172,16 @@ impl ClassExt for StorageClass {
 }
 
 /// Keeps a pod from using a claim that only happens to have the name of its ephemeral volume.
-///
-/// # Errors
-/// Kubernetes' message, if the pod does not own the claim.
-pub fn check_ephemeral_owner(claim: &Claim, pod_name: &str, pod_uid: &str) -> Result<(), String> {
+pub fn check_ephemeral_owner(claim: &Claim, pod_name: &str, pod_uid: &str) -> Result<(), PvcNotOwned> {
     if controller_of(&claim.metadata).is_some_and(|owner| owner.uid == pod_uid) {
         return Ok(());
     }
-    let key = ObjectKey::of(claim);
-    Err(format!("PVC {key} was not created for pod {}/{pod_name} (pod is not owner)", key.namespace))
+    Err(PvcNotOwned { claim: ObjectKey::of(claim), pod_name: pod_name.to_owned() })
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("PVC {claim} was not created for pod {}/{pod_name} (pod is not owner)", claim.namespace)]
+pub struct PvcNotOwned {
+    claim: ObjectKey,
+    pod_name: String,
 }

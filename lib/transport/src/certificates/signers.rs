@@ -11,6 +11,31 @@ const CLIENT_AUTH: &str = "client auth";
 const RESERVED_SUBJECTS: [&str; 5] =
     [MASTERS, "system:apiserver", "system:trireme", "kube-apiserver", "kube-apiserver-kubelet-client"];
 
+/// Why a signer rejects a request. The text becomes the message of its condition `Failed`.
+#[derive(Debug, thiserror::Error)]
+pub enum SignerError {
+    #[error("{0}")]
+    Malformed(anyhow::Error),
+    #[error("invalid usage for client certificate: {0}")]
+    InvalidClientUsage(String),
+    #[error("missing required usage for client certificate: {CLIENT_AUTH}")]
+    MissingClientUsage,
+    #[error("usages did not match [{}]", expected.join(" "))]
+    WrongUsages { expected: Vec<&'static str> },
+    #[error("subject organization is not {NODES}")]
+    WrongOrganization,
+    #[error("subject common name does not begin with system:node:")]
+    WrongCommonName,
+    #[error("{} subjectAltName is required", .0.join(" or "))]
+    MissingNameType(&'static [&'static str]),
+    #[error("{0} subjectAltNames are not allowed")]
+    ForbiddenNameType(&'static str),
+    #[error("the DNS name {0:?} has a wildcard or an invalid character")]
+    InvalidDnsName(String),
+    #[error("{0:?} is reserved for the masters of the cluster")]
+    Reserved(String),
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signer {
     Client,
@@ -29,8 +54,8 @@ impl Signer {
     }
 
     /// Verifies a request, and checks it against the rules of the signer. A server's request also needs [`check_server_names`].
-    pub fn accept(self, der: &[u8], usages: &[&str]) -> Result<VerifiedRequest, String> {
-        let request = VerifiedRequest::from_der(der).map_err(|error| error.to_string())?;
+    pub fn accept(self, der: &[u8], usages: &[&str]) -> Result<VerifiedRequest, SignerError> {
+        let request = VerifiedRequest::from_der(der).map_err(SignerError::Malformed)?;
         match self {
             Self::Client => check_client_usages(usages)?,
             Self::NodeClient => check_node(&request, usages, CLIENT_AUTH, &[])?,
@@ -41,42 +66,51 @@ impl Signer {
     }
 }
 
-fn check_client_usages(usages: &[&str]) -> Result<(), String> {
-    match usages.iter().copied().find(|usage| *usage != CLIENT_AUTH && !KEY_USAGES.contains(usage)) {
-        Some(other) => Err(format!("invalid usage for client certificate: {other}")),
-        None if usages.contains(&CLIENT_AUTH) => Ok(()),
-        None => Err(format!("missing required usage for client certificate: {CLIENT_AUTH}")),
+fn check_client_usages(usages: &[&str]) -> Result<(), SignerError> {
+    for usage in usages {
+        if *usage != CLIENT_AUTH && !KEY_USAGES.contains(usage) {
+            return Err(SignerError::InvalidClientUsage((*usage).to_owned()));
+        }
     }
+    if usages.contains(&CLIENT_AUTH) { Ok(()) } else { Err(SignerError::MissingClientUsage) }
 }
 
 /// A request needs a name of one of `name_types`, if there are any, and may have no others.
-fn check_node(request: &VerifiedRequest, usages: &[&str], purpose: &str, name_types: &[&str]) -> Result<(), String> {
-    let type_of = |name: &AlternativeName| match name {
+fn check_node(
+    request: &VerifiedRequest,
+    usages: &[&str],
+    purpose: &'static str,
+    name_types: &'static [&'static str],
+) -> Result<(), SignerError> {
+    if request.organizations().ne([NODES]) {
+        return Err(SignerError::WrongOrganization);
+    }
+    let types: BTreeSet<&'static str> = request.alternative_names.iter().map(name_type).collect();
+    if !name_types.is_empty() && !name_types.iter().any(|needed| types.contains(needed)) {
+        return Err(SignerError::MissingNameType(name_types));
+    }
+    if let Some(other) = types.iter().find(|found| !name_types.contains(found)) {
+        return Err(SignerError::ForbiddenNameType(other));
+    }
+    if !request.common_name().starts_with("system:node:") {
+        return Err(SignerError::WrongCommonName);
+    }
+    let [signature, optional] = KEY_USAGES;
+    let expected = BTreeSet::from([signature, optional, purpose]);
+    let given: BTreeSet<&str> = usages.iter().copied().chain([optional]).collect();
+    if given != expected {
+        return Err(SignerError::WrongUsages { expected: expected.into_iter().collect() });
+    }
+    Ok(())
+}
+
+fn name_type(name: &AlternativeName) -> &'static str {
+    match name {
         AlternativeName::Dns(_) => "DNS",
         AlternativeName::Email(_) => "Email",
         AlternativeName::Ip(_) => "IP",
         AlternativeName::Uri(_) => "URI",
-    };
-    let types: BTreeSet<&str> = request.alternative_names.iter().map(type_of).collect();
-    let [signature, optional] = KEY_USAGES;
-    let expected = BTreeSet::from([signature, optional, purpose]);
-    if request.organizations().ne([NODES]) {
-        Err(format!("subject organization is not {NODES}"))
-    } else if !name_types.is_empty() && !name_types.iter().any(|needed| types.contains(needed)) {
-        Err(format!("{} subjectAltName is required", name_types.join(" or ")))
-    } else if let Some(other) = types.iter().find(|found| !name_types.contains(found)) {
-        Err(format!("{other} subjectAltNames are not allowed"))
-    } else if !request.common_name().starts_with("system:node:") {
-        Err("subject common name does not begin with system:node:".to_owned())
-    } else if expected != usages.iter().copied().chain([optional]).collect() {
-        Err(format!("usages did not match [{}]", Vec::from_iter(expected).join(" ")))
-    } else {
-        Ok(())
     }
-}
-
-fn reserved(name: &str) -> String {
-    format!("{name:?} is reserved for the masters of the cluster")
 }
 
 /// As TLS libraries compare it.
@@ -85,35 +119,46 @@ fn canonical(dns_name: &str) -> String {
 }
 
 /// Kubernetes has several CAs. Here one also certifies the masters to each other, and to the etcd API.
-fn check_reserved(request: &VerifiedRequest) -> Result<(), String> {
-    let mut subjects = request.organizations().chain([request.common_name()]);
-    if let Some(name) = subjects.find(|name| RESERVED_SUBJECTS.contains(name) || name.starts_with("trireme:")) {
-        return Err(reserved(name));
-    }
-    request.alternative_names.iter().try_for_each(|name| match name {
-        AlternativeName::Dns(name) if name.contains(|letter: char| letter == '*' || !letter.is_ascii_graphic()) => {
-            Err(format!("the DNS name {name:?} has a wildcard or an invalid character"))
+fn check_reserved(request: &VerifiedRequest) -> Result<(), SignerError> {
+    for subject in request.organizations().chain([request.common_name()]) {
+        if RESERVED_SUBJECTS.contains(&subject) || subject.starts_with("trireme:") {
+            return Err(SignerError::Reserved(subject.to_owned()));
         }
-        AlternativeName::Dns(name) if canonical(name).ends_with(".trireme.internal") => Err(reserved(name)),
-        _ => Ok(()),
-    })
+    }
+    for name in &request.alternative_names {
+        let AlternativeName::Dns(name) = name else { continue };
+        if name.contains(|letter: char| letter == '*' || !letter.is_ascii_graphic()) {
+            return Err(SignerError::InvalidDnsName(name.clone()));
+        }
+        if canonical(name).ends_with(".trireme.internal") {
+            return Err(SignerError::Reserved(name.clone()));
+        }
+    }
+    Ok(())
 }
 
-/// Refuses the names and addresses at which clients expect the API.
-pub fn check_server_names(names: &[AlternativeName], masters: &Subject) -> Result<(), String> {
-    let is_master = |name: &str| {
-        let is_service = API_NAMES.contains(&name) || name.starts_with("kubernetes.default.svc.");
-        is_service || masters.dns_names.iter().any(|own| covers(&canonical(own), name))
-    };
-    names.iter().try_for_each(|name| match name {
-        AlternativeName::Dns(name) if is_master(&canonical(name)) => Err(reserved(name)),
-        AlternativeName::Ip(address) => {
-            let address = address.to_canonical();
-            let is_master = address.is_loopback() || address.is_unspecified() || masters.addresses.contains(&address);
-            if is_master { Err(reserved(&address.to_string())) } else { Ok(()) }
+/// Rejects the names and addresses at which clients expect the API.
+pub fn check_server_names(names: &[AlternativeName], masters: &Subject) -> Result<(), SignerError> {
+    for name in names {
+        match name {
+            AlternativeName::Dns(name) if is_api_name(&canonical(name), masters) => {
+                return Err(SignerError::Reserved(name.clone()));
+            }
+            AlternativeName::Ip(address) => {
+                let address = address.to_canonical();
+                if address.is_loopback() || address.is_unspecified() || masters.addresses.contains(&address) {
+                    return Err(SignerError::Reserved(address.to_string()));
+                }
+            }
+            _ => {}
         }
-        _ => Ok(()),
-    })
+    }
+    Ok(())
+}
+
+fn is_api_name(name: &str, masters: &Subject) -> bool {
+    let is_service = API_NAMES.contains(&name) || name.starts_with("kubernetes.default.svc.");
+    is_service || masters.dns_names.iter().any(|own| covers(&canonical(own), name))
 }
 
 fn covers(pattern: &str, name: &str) -> bool {

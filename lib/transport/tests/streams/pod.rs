@@ -135,8 +135,10 @@ async fn run(command: Vec<String>, mut client: Streams) -> Outcome {
 struct Localhost;
 
 impl Dial for Localhost {
-    async fn dial(&self, port: u16) -> Result<Connection, String> {
-        let stream = TcpStream::connect(("127.0.0.1", port)).await.map_err(|error| error.to_string())?;
+    type Error = io::Error;
+
+    async fn dial(&self, port: u16) -> io::Result<Connection> {
+        let stream = TcpStream::connect(("127.0.0.1", port)).await?;
         let (reader, writer) = stream.into_split();
         Ok(Connection { reader: Box::pin(reader), writer: Box::pin(writer) })
     }

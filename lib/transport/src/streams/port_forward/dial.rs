@@ -4,9 +4,12 @@ use std::{fmt, io, sync::Arc};
 
 use crate::streams::{Connection, Reader, Writer};
 
-/// Connects to a port of the pod. The error is a text for the user.
+/// Connects to a port of the pod.
 pub trait Dial: Send + Sync + 'static {
-    fn dial(&self, port: u16) -> impl Future<Output = Result<Connection, String>> + Send;
+    /// The user sees its text.
+    type Error: fmt::Display;
+
+    fn dial(&self, port: u16) -> impl Future<Output = Result<Connection, Self::Error>> + Send;
 }
 
 /// Why a connection was not forwarded to its end.

@@ -172,7 +172,9 @@ mod tests {
     use crate::streams::Connection;
 
     impl Dial for fn() -> Connection {
-        async fn dial(&self, _: u16) -> Result<Connection, String> {
+        type Error = std::convert::Infallible;
+
+        async fn dial(&self, _: u16) -> Result<Connection, Self::Error> {
             Ok(self())
         }
     }
