@@ -1,5 +1,5 @@
 //! Who leads. A leader is announced only after it has applied an entry of its own term, and with it everything committed before.
-//! The loss of the leadership, or of the quorum behind it, is announced at once.
+//! The loss of the leadership is announced at once, and the loss of the quorum when none has responded for `quorum_timeout`.
 
 use std::time::Duration;
 

@@ -7,11 +7,12 @@
 //!
 //! # When the leader fails
 //!
-//! The followers elect a new leader when its lease has run out, or at once if its machine refuses connections
-//! (`requests::forward`). A proposal that has certainly not reached the log is retried on the new leader. A proposal that was sent
-//! without a response fails with `StoreError::Unknown`, because it may still be committed, and is never sent again. [`Leadership`]
-//! announces the new leader once it has applied everything that earlier leaders committed. The `trireme` crate then starts the
-//! scheduler and the controllers on that master (`master::leader`).
+//! A follower stands for election when it has heard nothing for the leader lease plus its own election timeout. It skips the
+//! lease, but not the timeout, if the leader's machine refuses connections (`requests::forward`). A proposal that has certainly
+//! not reached the log is retried on the new leader. A proposal that was sent without a response fails with
+//! `StoreError::Unknown`, because it may still be committed, and is never sent again. [`Leadership`] announces the new leader
+//! once it has applied everything that earlier leaders committed. The `trireme` crate then starts the scheduler and the
+//! controllers on that master (`master::leader`).
 //!
 //! # Life cycle of a member
 //!

@@ -67,7 +67,7 @@ impl ApiWriter {
     /// retries, because the earlier attempt may still commit.
     ///
     /// # Errors
-    /// Only if the pod is certainly not bound. A lost event is not an error.
+    /// Only if this call has certainly not bound the pod. Another client may have bound it. A lost event is not an error.
     pub async fn bind(&self, pod: &PodInfo, node: &str) -> Result<(), kube::Error> {
         let binding = json!({
             "apiVersion": "v1",

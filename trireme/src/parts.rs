@@ -70,7 +70,7 @@ mod tests {
             ["scheduler", "deployment-controller", "resourcequota-controller"].map(|name| name.parse::<Part>().unwrap());
         assert!(!is_enabled(&disabled, SCHEDULER));
         assert!(is_enabled(&disabled, "namespace-controller"));
-        let refused = "schedular".parse::<Part>().unwrap_err();
+        let refused = "schedular".parse::<Part>().unwrap_err().to_string();
         assert!(refused.starts_with("there is no component `schedular`; the components are scheduler, "), "{refused}");
     }
 }

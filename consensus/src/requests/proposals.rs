@@ -56,7 +56,7 @@ pub struct Proposals {
 }
 
 impl Proposals {
-    /// Executes a command. `Ok` means that it is durable on a majority and applied here.
+    /// Executes a command. `Ok` means that it is durable on a majority and, unless it is a lease's keep-alive, applied here.
     pub async fn propose(&self, command: &Command) -> Result<CommandReply, StoreError> {
         self.corruption.check_serving()?;
         let result = self.propose_until_accepted(command).await;

@@ -19,7 +19,7 @@ use crate::{
     requests::queue::ProposalReceiver,
 };
 
-/// A batch of this many commands is proposed at once.
+/// When this many commands wait, the next entry is proposed without waiting for more. `Limits::entry_commands` limits its size.
 const FULL_BATCH_COMMANDS: usize = 256;
 
 /// Takes `first` and waiting commands of `queue` into one entry. Returns them, and a command that was taken from the queue and

@@ -95,12 +95,12 @@ impl From<Waiting> for StartError {
 /// The worker has nothing left to do.
 pub(super) struct Finished;
 
-/// Whether a step has changed anything in the runtime.
+/// Whether the worker must look at the pod again at once after a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
     /// The worker must observe the pod again at once.
     Changed,
-    /// What the worker has observed is still valid. This does not say whether the step succeeded.
+    /// The worker need not start over. The step may have failed, and may have changed the runtime, as a removal does.
     Unchanged,
 }
 

@@ -51,9 +51,9 @@ impl Worker {
         }
     }
 
-    /// Executes the steps in their order, and returns whether any of them has changed the runtime. A step that fails does not
-    /// stop the later ones; the next plan contains it again. Creating the sandbox ends the call, because the containers need its
-    /// id.
+    /// Executes the steps in their order, and returns whether the worker must look at the pod again at once. A step that fails
+    /// does not stop the later ones; the next plan contains it again. Creating the sandbox ends the call, because the containers
+    /// need its id.
     pub async fn execute(
         &mut self,
         pod: &Arc<Pod>,

@@ -233,8 +233,8 @@ mod tests {
     #[test]
     fn labels_that_masters_would_refuse_are_refused() {
         let label = |text: &str| text.parse::<NodeLabel>().map(|label| label.to_string());
-        assert_eq!(label("disk=ssd"), Ok("disk=ssd".to_owned()));
-        assert!(label("node-role.kubernetes.io/worker=").unwrap_err().contains("kubectl label node"));
+        assert_eq!(label("disk=ssd").unwrap(), "disk=ssd");
+        assert!(label("node-role.kubernetes.io/worker=").unwrap_err().to_string().contains("kubectl label node"));
     }
 
     #[test]

@@ -34,9 +34,10 @@ const BATCH_BYTES: usize = 32 * 1024;
 /// Starts a watch, and returns the stream of its events.
 ///
 /// Events come from this master's watch cache. A watch without a resourceVersion takes a snapshot of the cache and subscribes in
-/// one step, so no change falls between the initial objects and the first event. A watch with a resourceVersion first waits until
-/// the cache has reached that revision, and then subscribes to the changes after it. Revisions are the same on all masters, so a
-/// client can resume at any of them.
+/// one step, so no change falls between the initial objects and the first event. So does a watch with the resourceVersion 0, but
+/// without a read barrier, so its snapshot may be stale. Any other watch first waits until the cache has reached its revision. It
+/// then subscribes to the changes after it, or starts from a snapshot if it has `sendInitialEvents=true`. Revisions are the same
+/// on all masters, so a client can resume at any of them.
 ///
 /// A client gets every change in order, or its stream ends. The stream ends without an error when the cache disconnects the
 /// watcher, at the timeout and at shutdown, and the client then resumes from its last event. If the events after the
@@ -44,9 +45,10 @@ const BATCH_BYTES: usize = 32 * 1024;
 /// stream, as from `k8s.io/apiserver/pkg/storage/cacher`.
 ///
 /// Nothing ends a running watch when its master is cut off from the majority. The master applies no more changes, so the stream
-/// stays open without events, and its bookmarks repeat the last revision. The watch continues without a gap when the master has
-/// rejoined. Until then, it ends only at its timeout, at shutdown, or when the client leaves. A new watch without a
-/// resourceVersion fails on such a master, because it needs a read barrier.
+/// stays open without events, and its bookmarks repeat the last revision. Until the master has rejoined, the watch ends only at
+/// its timeout, at shutdown, or when the client leaves. It then continues without a gap, or ends with 410 if the missed changes
+/// have been compacted. A new watch without a resourceVersion fails on such a master, because it needs a read barrier. After
+/// 10 s, so does every new watch that only a role allows.
 ///
 /// # Errors
 /// 400 or 422 for invalid parameters, 429 when too many watches are open, 504 for a resourceVersion that this server does not

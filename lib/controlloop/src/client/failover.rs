@@ -9,7 +9,7 @@
 //! | [`super::Masters::leave_if_unreachable`] finds that the master accepts no connection | the client leaves the master |
 //! | a ping times out | the client leaves the master, and [`Load`] rises by one level |
 //! | no master finishes a handshake in time | `Load` rises by one level |
-//! | a ping is slow | `Load` rises until the ping timeout is ten times as long |
+//! | a ping is slow | `Load` rises until the ping timeout is ten times that ping's round trip, or to its highest level |
 //!
 //! Only writes show that a master works. A master without a quorum still accepts connections, responds to pings, and serves reads
 //! from its cache.
@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 /// After this many failures without a successful write in between, the client leaves the master.
 const MAX_FAILURES: u32 = 3;
-/// The ping timeout is at least this many times as long as a recent ping took.
+/// The ping timeout is at least this many times as long as a recent ping took, up to the timeout of [`Load::Overloaded`].
 const PING_TIMEOUT_FACTOR: u32 = 10;
 /// The load is normal again when nothing has confirmed it for this long.
 const LOAD_LIFETIME: Duration = Duration::from_secs(120);
