@@ -21,6 +21,7 @@ use super::{
 
 /// How long a master may take until it starts to respond.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+const REVIEW_PATHS: [&str; 2] = ["/apis/authentication.k8s.io/", "/apis/authorization.k8s.io/"];
 
 /// A request with this extension times out sooner, so that its node leaves a master that is stuck. It gets more time while the
 /// masters are busy, because they would have to begin the same work again. Its node also leaves a master that keeps refusing it with 429.
@@ -62,7 +63,7 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let is_read = [Method::GET, Method::HEAD, Method::OPTIONS].contains(request.method());
+        let is_write = is_write(&request);
         let is_heartbeat = request.extensions().get::<Heartbeat>().is_some();
         let pending = PendingRequest::start(&self.masters);
         let response = self.inner.call(request);
@@ -77,7 +78,7 @@ where
             pending.finish(match response.as_ref().map(Response::status) {
                 Ok(status) if status.is_server_error() => RequestResult::Failed,
                 Ok(StatusCode::TOO_MANY_REQUESTS) if is_heartbeat => RequestResult::HeartbeatThrottled,
-                Ok(status) if !is_read && needs_quorum(status) => RequestResult::Written,
+                Ok(status) if is_write && needs_quorum(status) => RequestResult::Written,
                 Ok(_) => RequestResult::Inconclusive,
                 Err(error) if error.downcast_ref().is_some_and(legacy::Error::is_connect) => RequestResult::Inconclusive,
                 Err(_) => RequestResult::Failed,
@@ -85,6 +86,13 @@ where
             response
         })
     }
+}
+
+/// A review is a POST that stores nothing, so it can succeed without a quorum.
+fn is_write<Body>(request: &Request<Body>) -> bool {
+    let is_read = [Method::GET, Method::HEAD, Method::OPTIONS].contains(request.method());
+    let is_review = REVIEW_PATHS.iter().any(|prefix| request.uri().path().starts_with(prefix));
+    !is_read && !is_review
 }
 
 /// Whether a master returns this status for a write only if it has a quorum. It confirms a conflict or a missing object with a
@@ -197,6 +205,20 @@ mod tests {
                 send_write(&masters, false, status).await;
             }
             assert_eq!(first(&masters), expected, "{status}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_review_does_not_make_up_for_failures() {
+        for path in ["/apis/authentication.k8s.io/v1/tokenreviews", "/apis/authorization.k8s.io/v1/subjectaccessreviews"] {
+            let masters = masters();
+            masters.on_connected("a");
+            send_write(&masters, false, 503).await;
+            send_write(&masters, false, 503).await;
+            let master = tower::service_fn(|_| std::future::ready(Response::builder().status(201).body(())));
+            FailoverLayer(masters.clone()).layer(master).call(Request::post(path).body(()).unwrap()).await.unwrap();
+            send_write(&masters, false, 503).await;
+            assert_eq!(first(&masters), "b", "{path}");
         }
     }
 
