@@ -18,8 +18,19 @@ pub(crate) struct Token<'s> {
     pub kind: TokenKind,
 }
 
+/// Why the source does not continue with a token.
+#[derive(Debug, thiserror::Error)]
+enum TokenError {
+    #[error("Syntax error: token recognition error at: '{0}'")]
+    Unrecognized(String),
+    #[error("invalid double literal")]
+    InvalidDouble,
+    #[error("invalid uint literal")]
+    InvalidUint,
+}
+
 /// A token's length in bytes and its kind, or what is wrong with it.
-type Scanned = Result<(usize, TokenKind), String>;
+type Scanned = Result<(usize, TokenKind), TokenError>;
 
 /// The last token is always `End`.
 pub(crate) fn tokens(source: &str) -> Result<Vec<Token<'_>>, Issue> {
@@ -34,15 +45,11 @@ pub(crate) fn tokens(source: &str) -> Result<Vec<Token<'_>>, Issue> {
             tokens.push(Token { at, text: "<EOF>", kind: TokenKind::End });
             return Ok(tokens);
         } else {
-            let (length, kind) = token(rest).map_err(|message| Issue::new(at, message))?;
+            let (length, kind) = token(rest).map_err(|error| Issue::new(at, error.to_string()))?;
             tokens.push(Token { at, text: &rest[..length], kind });
             rest = &rest[length..];
         }
     }
-}
-
-fn unrecognized(text: &str) -> String {
-    format!("Syntax error: token recognition error at: '{text}'")
 }
 
 fn token(text: &str) -> Scanned {
@@ -70,7 +77,7 @@ fn symbol(text: &str) -> Scanned {
         Ok((1, TokenKind::Symbol))
     } else {
         let length = if text.starts_with(['=', '&', '|']) { 2 } else { 1 };
-        Err(unrecognized(&text.chars().take(length).collect::<String>()))
+        Err(TokenError::Unrecognized(text.chars().take(length).collect()))
     }
 }
 
@@ -78,21 +85,22 @@ pub(crate) fn unsigned(digits: &str) -> Option<u64> {
     digits.strip_prefix("0x").map_or_else(|| digits.parse(), |hex| u64::from_str_radix(hex, 16)).ok()
 }
 
+/// If `text` has one of the prefixes at `from`, followed by at least one digit, returns the offset at which the digits end.
+fn digits_after(text: &str, from: usize, prefixes: &[&str], radix: u32) -> Option<usize> {
+    let rest = prefixes.iter().find_map(|prefix| text[from..].strip_prefix(prefix))?;
+    let after = rest.trim_start_matches(|c: char| c.is_digit(radix));
+    (after.len() < rest.len()).then_some(text.len() - after.len())
+}
+
 fn number(text: &str) -> Scanned {
-    // The end of one of the prefixes and the digits after it, if both are at `from`.
-    let digits_after = |from: usize, prefixes: &[&str], radix: u32| {
-        let rest = prefixes.iter().find_map(|prefix| text[from..].strip_prefix(prefix))?;
-        let after = rest.trim_start_matches(|c: char| c.is_digit(radix));
-        (after.len() < rest.len()).then_some(text.len() - after.len())
-    };
-    let whole = digits_after(0, &["0x"], 16).or_else(|| digits_after(0, &[""], 10)).unwrap_or(0);
-    let fraction = digits_after(whole, &["."], 10).unwrap_or(whole);
-    let end = digits_after(fraction, &["e+", "e-", "e", "E+", "E-", "E"], 10).unwrap_or(fraction);
+    let whole = digits_after(text, 0, &["0x"], 16).or_else(|| digits_after(text, 0, &[""], 10)).unwrap_or(0);
+    let fraction = digits_after(text, whole, &["."], 10).unwrap_or(whole);
+    let end = digits_after(text, fraction, &["e+", "e-", "e", "E+", "E-", "E"], 10).unwrap_or(fraction);
     if end > whole {
-        let value = text[..end].parse().ok().filter(|value: &f64| value.is_finite()).ok_or("invalid double literal")?;
+        let value = text[..end].parse().ok().filter(|value: &f64| value.is_finite()).ok_or(TokenError::InvalidDouble)?;
         Ok((end, TokenKind::Literal(Literal::Double(value))))
     } else if text[end..].starts_with(['u', 'U']) {
-        Ok((end + 1, TokenKind::Literal(Literal::Uint(unsigned(&text[..end]).ok_or("invalid uint literal")?))))
+        Ok((end + 1, TokenKind::Literal(Literal::Uint(unsigned(&text[..end]).ok_or(TokenError::InvalidUint)?))))
     } else {
         Ok((end, TokenKind::Int))
     }
@@ -118,7 +126,7 @@ fn quoted(text: &str, prefix: &str) -> Scanned {
         match character {
             Some(character) if is_one_byte => content.push(character as u8),
             Some(character) => content.extend(character.encode_utf8(&mut [0; 4]).bytes()),
-            None => return Err(unrecognized(&text[..text.len() - chars.as_str().len()])),
+            None => return Err(TokenError::Unrecognized(text[..text.len() - chars.as_str().len()].to_owned())),
         }
     }
     let literal =

@@ -33,7 +33,7 @@ pub use access::{AccessCheck, AccessDecision};
 pub use checked::Program;
 pub use devices::{DeviceAttribute, DeviceInput, DeviceSelector};
 pub use error::{CompileError, EvalError};
-pub use pattern::{check_pattern, matches_pattern};
+pub use pattern::{PatternError, PatternProblem, check_pattern, matches_pattern};
 pub use program::{Output, ResultType, compile, compile_patch};
 pub use scope::{ComputedField, Input, Scope};
 pub use types::{Field, ListKind, Type};

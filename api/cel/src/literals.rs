@@ -2,7 +2,7 @@
 
 use crate::{
     ast::{Expr, Literal, Node},
-    error::Issue,
+    error::{EvalError, Issue, failed},
     evaluator,
     library::interpolation::{self, FormatPart},
     meter::Meter,
@@ -45,21 +45,19 @@ pub(crate) fn check(root: &Expr) -> Result<(), Vec<Issue>> {
 }
 
 /// Tries the conversions of constants and the constant patterns.
-pub(crate) fn instantiate(expr: &Expr) -> Result<(), String> {
+pub(crate) fn instantiate(expr: &Expr) -> Result<(), EvalError> {
     for operand in &expr.operands {
         instantiate(operand)?;
     }
     check_constant(expr)
 }
 
-fn check_constant(expr: &Expr) -> Result<(), String> {
+fn check_constant(expr: &Expr) -> Result<(), EvalError> {
     let Node::Call { name, .. } = &*expr.node else { return Ok(()) };
     match (name.as_str(), expr.operands.get(1).and_then(Expr::literal)) {
-        ("matches" | "find" | "findAll", Some(Literal::String(pattern))) => Pattern::parse(pattern).map(drop),
+        ("matches" | "find" | "findAll", Some(Literal::String(pattern))) => Pattern::parse(pattern).map(drop).map_err(failed),
         ("int" | "uint" | "double" | "bool" | "string" | "duration" | "timestamp", _) if expr.operands[0].literal().is_some() => {
-            evaluator::evaluate(expr, &[], &Scope::new(Vec::new()), &Meter::new(u64::MAX))
-                .map(drop)
-                .map_err(|error| error.to_string())
+            evaluator::evaluate(expr, &[], &Scope::new(Vec::new()), &Meter::new(u64::MAX)).map(drop)
         }
         _ => Ok(()),
     }
@@ -86,9 +84,9 @@ fn check_format(call: &Expr) -> Result<(), Issue> {
     let arguments = &call.operands[1].operands;
     let mut used = 0;
     for part in interpolation::parts(template) {
-        let FormatPart::Clause(clause) = part.map_err(|message| Issue::new(call.at, message))? else { continue };
+        let FormatPart::Clause(clause) = part.map_err(|error| Issue::new(call.at, error.to_string()))? else { continue };
         let argument = arguments.get(used).ok_or_else(|| Issue::new(call.at, format!("index {used} out of range")))?;
-        clause.check(argument.ty.name()).map_err(|message| Issue::new(argument.at, message))?;
+        clause.check(argument.ty.name()).map_err(|error| Issue::new(argument.at, error.to_string()))?;
         used += 1;
     }
     if used < arguments.len() {

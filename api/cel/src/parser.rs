@@ -295,7 +295,8 @@ mod tests {
             assert!(parse(source).is_ok(), "{source}");
         }
         for source in ["", "1 +", "has(a)", "Object{1: 2}"] {
-            assert!(parse(source).is_err(), "{source}");
+            let expected = if source == "has(a)" { "invalid argument to has() macro" } else { "Syntax error" };
+            assert!(parse(source).is_err_and(|issue| issue.message.starts_with(expected)), "{source}");
         }
     }
 }

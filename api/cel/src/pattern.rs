@@ -32,18 +32,22 @@ const MAX_DFA_BYTES: usize = 128 << 10;
 /// Compiled patterns and their total weight. Programs do not own them, because a few bytes of a rule can compile to megabytes.
 static CACHE: Mutex<(BTreeMap<String, Arc<Compiled>>, usize)> = Mutex::new((BTreeMap::new(), 0));
 
-/// Checks a pattern in Go's syntax without compiling it. The error is Go's text.
-pub fn check_pattern(pattern: &str) -> Result<(), String> {
+/// Checks a pattern in Go's syntax without compiling it.
+pub fn check_pattern(pattern: &str) -> Result<(), PatternError> {
     Pattern::parse(pattern).map(drop)
 }
 
-/// Searches a text outside of a rule. `pay` gets the cost first, and can refuse it. `None` then, and for an invalid pattern.
+/// Searches a text outside of a rule. `pay` is called with the cost before the search starts, even for an invalid pattern.
+/// Returns `None` if `pay` refuses the cost or the pattern is invalid.
 pub fn matches_pattern(pattern: &str, text: &str, pay: impl FnOnce(u64) -> bool) -> Option<bool> {
     let meter = Meter::new(u64::MAX);
     let compiled = cached(pattern, &meter).ok();
     let search = text.len() as u64 * compiled.as_ref().map_or(0, |compiled| compiled.states as u64) / 2;
     let is_paid = pay(meter.spent() + (pattern.len() as u64 + search) / WORK_PER_COST);
-    compiled.filter(|_| is_paid).map(|compiled| compiled.regex.is_match(text))
+    if !is_paid {
+        return None;
+    }
+    Some(compiled?.regex.is_match(text))
 }
 
 pub(crate) struct Compiled {
@@ -52,6 +56,8 @@ pub(crate) struct Compiled {
     pub states: usize,
 }
 
+/// Returns the compiled pattern from the cache, or compiles it and charges `meter` for that. The cache is not locked during the
+/// compilation, so two threads may compile the same pattern. A full cache is emptied as a whole.
 pub(crate) fn cached(source: &str, meter: &Meter) -> Evaluated<Arc<Compiled>> {
     if let Some(compiled) = CACHE.lock().0.get(source) {
         return Ok(compiled.clone());
@@ -70,8 +76,48 @@ pub(crate) fn cached(source: &str, meter: &Meter) -> Evaluated<Arc<Compiled>> {
     Ok(compiled)
 }
 
-fn invalid<T>(what: &str, text: &str) -> Result<T, String> {
-    Err(format!("error parsing regexp: {what}: `{text}`"))
+/// A mistake in a pattern, with Go's message.
+#[derive(Debug, thiserror::Error)]
+#[error("error parsing regexp: {problem}: `{text}`")]
+pub struct PatternError {
+    pub problem: PatternProblem,
+    /// The part of the pattern that is wrong.
+    pub text: String,
+}
+
+/// The error codes of Go's `regexp/syntax`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PatternProblem {
+    #[error("unexpected )")]
+    UnexpectedParenthesis,
+    #[error("missing closing )")]
+    MissingParenthesis,
+    #[error("missing closing ]")]
+    MissingBracket,
+    #[error("expression too large")]
+    TooLarge,
+    #[error("expression nests too deeply")]
+    TooDeep,
+    #[error("invalid repeat count")]
+    RepeatCount,
+    #[error("invalid nested repetition operator")]
+    NestedRepetition,
+    #[error("missing argument to repetition operator")]
+    NothingToRepeat,
+    #[error("invalid named capture")]
+    NamedCapture,
+    #[error("invalid or unsupported Perl syntax")]
+    PerlSyntax,
+    #[error("invalid character class range")]
+    ClassRange,
+    #[error("trailing backslash at end of expression")]
+    TrailingBackslash,
+    #[error("invalid escape sequence")]
+    Escape,
+}
+
+fn invalid<T>(problem: PatternProblem, text: &str) -> Result<T, PatternError> {
+    Err(PatternError { problem, text: text.to_owned() })
 }
 
 #[derive(Clone, Copy, Default)]
@@ -109,8 +155,12 @@ fn quantifier(text: &str) -> Option<(usize, usize, &str)> {
     Some((min, max, rest.strip_prefix('?').unwrap_or(rest)))
 }
 
+fn char_from_digits(digits: &str, radix: u32) -> Option<char> {
+    u32::from_str_radix(digits, radix).ok().and_then(char::from_u32)
+}
+
 impl<'s> Pattern<'s> {
-    pub fn parse(source: &'s str) -> Result<Self, String> {
+    pub fn parse(source: &'s str) -> Result<Self, PatternError> {
         let mut pattern = Pattern {
             source,
             rest: source,
@@ -121,21 +171,27 @@ impl<'s> Pattern<'s> {
         };
         pattern.size = pattern.sequence(0)?;
         pattern.size.weight += pattern.fold_weight;
-        if pattern.rest.is_empty() { Ok(pattern) } else { invalid("unexpected )", source) }
+        if pattern.rest.is_empty() { Ok(pattern) } else { invalid(PatternProblem::UnexpectedParenthesis, source) }
     }
 
-    fn compile(&self) -> Result<Regex, String> {
+    fn compile(&self) -> Result<Regex, PatternError> {
         let built = RegexBuilder::new(&self.rewritten).size_limit(MAX_COMPILED_BYTES).dfa_size_limit(MAX_DFA_BYTES).build();
-        built.or_else(|_| invalid("expression too large", self.source))
+        built.or_else(|_| invalid(PatternProblem::TooLarge, self.source))
     }
 
     fn eat(&mut self, prefix: &str) -> bool {
-        self.rest.strip_prefix(prefix).map(|rest| self.rest = rest).is_some()
+        let Some(rest) = self.rest.strip_prefix(prefix) else { return false };
+        self.rest = rest;
+        true
     }
 
     /// Takes `prefix` if it is next, and writes it unchanged.
     fn keep(&mut self, prefix: &str) -> bool {
-        self.eat(prefix).then(|| self.rewritten += prefix).is_some()
+        let is_next = self.eat(prefix);
+        if is_next {
+            self.rewritten += prefix;
+        }
+        is_next
     }
 
     fn take(&mut self) -> Option<char> {
@@ -157,11 +213,11 @@ impl<'s> Pattern<'s> {
         literal.len_utf8()
     }
 
-    fn check_weight(&self, weight: usize) -> Result<(), String> {
-        if weight + self.fold_weight > MAX_WEIGHT { invalid("expression too large", self.source) } else { Ok(()) }
+    fn check_weight(&self, weight: usize) -> Result<(), PatternError> {
+        if weight + self.fold_weight > MAX_WEIGHT { invalid(PatternProblem::TooLarge, self.source) } else { Ok(()) }
     }
 
-    fn sequence(&mut self, depth: usize) -> Result<Size, String> {
+    fn sequence(&mut self, depth: usize) -> Result<Size, PatternError> {
         let mut total = Size::atom(1);
         while !self.rest.is_empty() && !self.rest.starts_with(')') {
             let size = match self.atom(depth)? {
@@ -178,16 +234,16 @@ impl<'s> Pattern<'s> {
         Ok(total)
     }
 
-    fn repeated(&mut self, atom: Size) -> Result<Size, String> {
+    fn repeated(&mut self, atom: Size) -> Result<Size, PatternError> {
         let start = self.rest;
         let Some((min, copies, rest)) = quantifier(start) else { return Ok(atom) };
         self.rest = rest;
         if min > copies || copies.saturating_mul(atom.repeats) > MAX_REPEAT {
-            return invalid("invalid repeat count", self.since(start));
+            return invalid(PatternProblem::RepeatCount, self.since(start));
         }
         if let Some((.., rest)) = quantifier(rest) {
             self.rest = rest;
-            return invalid("invalid nested repetition operator", self.since(start));
+            return invalid(PatternProblem::NestedRepetition, self.since(start));
         }
         self.rewritten += self.since(start);
         let copies = copies.max(1);
@@ -195,11 +251,11 @@ impl<'s> Pattern<'s> {
     }
 
     /// `None` for what cannot be repeated.
-    fn atom(&mut self, depth: usize) -> Result<Option<Size>, String> {
+    fn atom(&mut self, depth: usize) -> Result<Option<Size>, PatternError> {
         let start = self.rest;
         let weight = if let Some((.., rest)) = quantifier(start) {
             self.rest = rest;
-            return invalid("missing argument to repetition operator", self.since(start));
+            return invalid(PatternProblem::NothingToRepeat, self.since(start));
         } else if self.keep("|") {
             return Ok(None);
         } else if self.eat("(") {
@@ -227,14 +283,14 @@ impl<'s> Pattern<'s> {
     }
 
     /// Nothing reads captures, so every group is written without.
-    fn group(&mut self, start: &'s str, depth: usize) -> Result<Option<Size>, String> {
+    fn group(&mut self, start: &'s str, depth: usize) -> Result<Option<Size>, PatternError> {
         if depth > MAX_GROUP_DEPTH {
-            return invalid("expression nests too deeply", self.source);
+            return invalid(PatternProblem::TooDeep, self.source);
         }
         let mut flags = "";
         if self.eat("?P<") || self.eat("?<") {
             if self.take_while(usize::MAX, |b| b.is_ascii_alphanumeric() || *b == b'_').is_empty() || !self.eat(">") {
-                return invalid("invalid named capture", start.split_inclusive('>').next().unwrap_or(start));
+                return invalid(PatternProblem::NamedCapture, start.split_inclusive('>').next().unwrap_or(start));
             }
         } else if self.eat("?") {
             flags = self.take_while(5, |b| b"imsU-".contains(b));
@@ -246,19 +302,19 @@ impl<'s> Pattern<'s> {
                     self.rewritten += if flags.is_empty() { "" } else { self.since(start) };
                     return Ok(None);
                 }
-                _ => return invalid("invalid or unsupported Perl syntax", self.since(start)),
+                _ => return invalid(PatternProblem::PerlSyntax, self.since(start)),
             }
         }
         self.rewritten += &format!("(?{flags}:");
         let size = self.sequence(depth)?;
-        if self.keep(")") { Ok(Some(size)) } else { invalid("missing closing )", self.source) }
+        if self.keep(")") { Ok(Some(size)) } else { invalid(PatternProblem::MissingParenthesis, self.source) }
     }
 
-    fn class(&mut self, start: &'s str) -> Result<usize, String> {
+    fn class(&mut self, start: &'s str) -> Result<usize, PatternError> {
         let mut weight = if self.keep("^") { NON_ASCII_WEIGHT } else { 0 };
         loop {
             if self.rest.is_empty() {
-                return invalid("missing closing ]", start);
+                return invalid(PatternProblem::MissingBracket, start);
             }
             let item = match self.posix_class()? {
                 Some(item) => item,
@@ -275,7 +331,7 @@ impl<'s> Pattern<'s> {
         }
     }
 
-    fn range(&mut self) -> Result<usize, String> {
+    fn range(&mut self) -> Result<usize, PatternError> {
         let start = self.rest;
         let low = self.literal()?;
         let weight = self.write(low);
@@ -283,26 +339,29 @@ impl<'s> Pattern<'s> {
             return Ok(weight);
         }
         match self.literal()? {
-            high if high < low => invalid("invalid character class range", self.since(start)),
+            high if high < low => invalid(PatternProblem::ClassRange, self.since(start)),
             high => Ok(if self.write(high) > 1 { NON_ASCII_WEIGHT } else { 1 }),
         }
     }
 
-    fn posix_class(&mut self) -> Result<Option<usize>, String> {
+    fn posix_class(&mut self) -> Result<Option<usize>, PatternError> {
         let start = self.rest;
-        let name = self.eat("[:").then(|| self.take_while(16, |b| b.is_ascii_alphabetic() || *b == b'^'));
-        let Some(name) = name.filter(|_| self.eat(":]")) else {
+        if !self.eat("[:") {
+            return Ok(None);
+        }
+        let name = self.take_while(16, |b| b.is_ascii_alphabetic() || *b == b'^');
+        if !self.eat(":]") {
             self.rest = start;
             return Ok(None);
-        };
+        }
         if regex_syntax::ast::ClassAsciiKind::from_name(name.strip_prefix('^').unwrap_or(name)).is_none() {
-            return invalid("invalid character class range", self.since(start));
+            return invalid(PatternProblem::ClassRange, self.since(start));
         }
         self.rewritten += self.since(start);
         Ok(Some(if name.starts_with('^') { NON_ASCII_WEIGHT } else { 2 }))
     }
 
-    fn named_class(&mut self) -> Result<Option<usize>, String> {
+    fn named_class(&mut self) -> Result<Option<usize>, PatternError> {
         for (name, opposite, members) in [(r"\d", r"\D", "0-9"), (r"\w", r"\W", "0-9A-Za-z_"), (r"\s", r"\S", r"\t\n\f\r ")] {
             for (name, negation, weight) in [(name, "", 2), (opposite, "^", NON_ASCII_WEIGHT)] {
                 if self.eat(name) {
@@ -322,24 +381,27 @@ impl<'s> Pattern<'s> {
         let ranges = match (!has_braces || self.eat("}"), regex_syntax::parse(&class).map(Hir::into_kind)) {
             (true, Ok(HirKind::Class(Class::Unicode(members)))) => members.ranges().len(),
             (true, Ok(_)) => 1,
-            _ => return invalid("invalid character class range", self.since(start)),
+            _ => return invalid(PatternProblem::ClassRange, self.since(start)),
         };
         self.rewritten += &class;
         self.fold_weight += if self.may_ignore_case { WIDE_FOLD_WEIGHT } else { 0 };
         Ok(Some(NON_ASCII_WEIGHT + ranges))
     }
 
-    fn literal(&mut self) -> Result<char, String> {
+    fn literal(&mut self) -> Result<char, PatternError> {
         let start = self.rest;
-        let code = |digits: &str, radix| u32::from_str_radix(digits, radix).ok().and_then(char::from_u32);
         let literal = if !self.eat("\\") {
             self.take()
         } else if self.rest.is_empty() {
-            return invalid("trailing backslash at end of expression", "");
+            return invalid(PatternProblem::TrailingBackslash, "");
         } else if self.eat("x{") {
-            code(self.take_while(8, u8::is_ascii_hexdigit), 16).filter(|_| self.eat("}"))
+            match char_from_digits(self.take_while(8, u8::is_ascii_hexdigit), 16) {
+                Some(literal) if self.eat("}") => Some(literal),
+                _ => None,
+            }
         } else if self.eat("x") {
-            code(self.take_while(2, u8::is_ascii_hexdigit), 16).filter(|_| self.since(start).len() == 4)
+            let digits = self.take_while(2, u8::is_ascii_hexdigit);
+            if digits.len() == 2 { char_from_digits(digits, 16) } else { None }
         } else {
             match self.take_while(3, |b| (b'0'..=b'7').contains(b)) {
                 "" => self
@@ -347,9 +409,10 @@ impl<'s> Pattern<'s> {
                     .filter(|c| c.is_ascii() && *c != 'b')
                     .and_then(|c| if c.is_alphanumeric() { control_character(c) } else { Some(c) }),
                 // A single digit would be a back reference.
-                octal => code(octal, 8).filter(|_| octal.len() > 1 || octal == "0"),
+                octal if octal.len() == 1 && octal != "0" => None,
+                octal => char_from_digits(octal, 8),
             }
         };
-        literal.map_or_else(|| invalid("invalid escape sequence", self.since(start)), Ok)
+        literal.map_or_else(|| invalid(PatternProblem::Escape, self.since(start)), Ok)
     }
 }

@@ -47,7 +47,7 @@ pub(crate) fn compile_in(dialect: Dialect, source: &str, variables: &[(&str, Typ
     let mut root = parser::parse(source).map_err(|issue| report(source, vec![issue]))?;
     checker::check(&mut root, variables, dialect).map_err(|issues| report(source, issues))?;
     literals::check(&root).map_err(|issues| report(source, issues))?;
-    literals::instantiate(&root).map_err(CompileError::Instantiation)?;
+    literals::instantiate(&root).map_err(|error| CompileError::Instantiation(error.to_string()))?;
     let types: Vec<Type> = variables.iter().map(|(_, of)| of.clone()).collect();
     let used =
         variables.iter().enumerate().filter(|(slot, _)| reads(&root, *slot)).map(|(_, (name, _))| name.to_string()).collect();

@@ -198,6 +198,20 @@ pub enum Deletion {
     Blocked,
 }
 
+/// Why an object cannot be converted to a version of its kind.
+#[derive(Debug, thiserror::Error)]
+pub enum ConversionError {
+    #[error("{0} is not a version of this kind")]
+    UnknownTargetVersion(String),
+    /// The `apiVersion` of an object that a webhook returned is not in the CRD.
+    #[error("the kind has no such version")]
+    UnknownObjectVersion,
+    #[error("cannot convert from {from} to {to} without the conversion webhook")]
+    NeedsWebhook { from: String, to: String },
+    #[error(transparent)]
+    Undecodable(#[from] TypeError),
+}
+
 /// The rules of one kind at one version, in the order of a write's phases. They are pure: no clock, no storage, no I/O.
 pub trait Behaviour: OtherVersions + Send + Sync + 'static {
     /// Checks the types, removes unknown fields and sets the defaults. Returns the paths of the unknown fields. All other methods
@@ -211,7 +225,7 @@ pub trait Behaviour: OtherVersions + Send + Sync + 'static {
     fn validate(&self, new: &Field, old: Option<&Value>, context: &Context);
 
     /// Converts an object of any version of this kind, as its `apiVersion` says, to a decoded one of another or the same version.
-    fn convert(&self, object: Value, api_version: &str) -> Result<Value, String>;
+    fn convert(&self, object: Value, api_version: &str) -> Result<Value, ConversionError>;
 
     /// If the kind has one, `convert` works only within one version.
     fn conversion_webhook(&self) -> Option<&ConversionWebhook> {
@@ -224,7 +238,7 @@ pub trait Behaviour: OtherVersions + Send + Sync + 'static {
     }
 
     /// Removes unknown fields from an object of any version that the webhook has returned. As in Kubernetes, it gets no defaults.
-    fn prune_converted(&self, _object: &mut Value) -> Result<(), String> {
+    fn prune_converted(&self, _object: &mut Value) -> Result<(), ConversionError> {
         Ok(())
     }
 

@@ -9,7 +9,10 @@ use base64::{
 };
 use jiff::Timestamp;
 use serde_json::{Map, Value};
-use trireme_primitives::{field_paths::FieldPaths, quantity::Quantity};
+use trireme_primitives::{
+    field_paths::FieldPaths,
+    quantity::{Quantity, QuantityError},
+};
 
 use crate::{
     json::{Json, micro_time_text, time_text},
@@ -26,6 +29,23 @@ pub const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct TypeError(pub String);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("illegal base64 data at input byte {offset}")]
+pub struct Base64Error {
+    pub offset: usize,
+}
+
+/// Why a scalar of the right JSON type cannot be parsed.
+#[derive(Debug, thiserror::Error)]
+enum ScalarError {
+    #[error(transparent)]
+    Quantity(#[from] QuantityError),
+    #[error("parsing time {text:?} as {layout:?}: cannot parse {text:?} as \"2006\"")]
+    Time { text: String, layout: &'static str },
+    #[error(transparent)]
+    Base64(#[from] Base64Error),
+}
 
 /// Normalizes a value. Returns the paths of the first hundred unknown fields.
 pub fn normalize(value_type: &Type, value: &mut Value) -> Result<Vec<String>, TypeError> {
@@ -82,17 +102,24 @@ impl Walk {
             (_, value @ Value::Null) => self.replace_null(value_type, value),
             (Type::Struct(definition), Value::Object(object)) => self.fields(definition, object, path),
             (Type::List(list), Value::Array(items)) => {
-                let mut items = items.iter_mut().enumerate();
-                items.try_for_each(|(position, item)| self.value(&list.item, item, &Path::Item(path, position)))
+                for (position, item) in items.iter_mut().enumerate() {
+                    self.value(&list.item, item, &Path::Item(path, position))?;
+                }
+                Ok(())
             }
             (Type::Map(map), Value::Object(entries)) => {
-                entries.iter_mut().try_for_each(|(key, entry)| self.value(&map.value, entry, &Path::Key(path, key)))
+                for (key, entry) in entries {
+                    self.value(&map.value, entry, &Path::Key(path, key))?;
+                }
+                Ok(())
             }
             (Type::Scalar(Scalar::Bytes), value @ Value::Array(_)) => {
                 *value = STANDARD.encode(bytes_of_list(value.items())?).into();
                 Ok(())
             }
-            (Type::Scalar(scalar), value) if fits(scalar, value) => canonicalize(scalar, value).map_err(TypeError),
+            (Type::Scalar(scalar), value) if fits(scalar, value) => {
+                canonicalize(scalar, value).map_err(|error| TypeError(error.to_string()))
+            }
             (_, value) => Err(mismatch(value_type, value, path)),
         }
     }
@@ -149,13 +176,12 @@ fn fits(scalar: &Scalar, value: &Value) -> bool {
     }
 }
 
-fn canonicalize(scalar: &Scalar, value: &mut Value) -> Result<(), String> {
+fn canonicalize(scalar: &Scalar, value: &mut Value) -> Result<(), ScalarError> {
     *value = match scalar {
         Scalar::Quantity => match value.as_str() {
             Some(text) => Quantity::canonical_text(text.trim()),
             None => Quantity::canonical_text(&value.to_string()),
-        }
-        .map_err(|error| error.to_string())?
+        }?
         .into(),
         Scalar::Time => parse_time(value.text(), "2006-01-02T15:04:05Z07:00")?.map(time_text).into(),
         Scalar::MicroTime => parse_time(value.text(), "2006-01-02T15:04:05.000000Z07:00")?.map(micro_time_text).into(),
@@ -181,12 +207,12 @@ pub fn round_up_to_millis(text: &mut Value) {
 }
 
 /// `None` for the zero time.
-fn parse_time(text: &str, layout: &str) -> Result<Option<Timestamp>, String> {
+fn parse_time(text: &str, layout: &'static str) -> Result<Option<Timestamp>, ScalarError> {
     /// The years before 1 have no form that every client can parse.
     const ZERO_SECOND: i64 = -62_135_596_800;
     match text.parse::<Timestamp>().ok().or_else(|| parse_unusual_time(text)) {
         Some(time) if text.as_bytes().get(10) == Some(&b'T') => Ok(Some(time).filter(|time| time.as_second() > ZERO_SECOND)),
-        _ => Err(format!("parsing time {text:?} as {layout:?}: cannot parse {text:?} as \"2006\"")),
+        _ => Err(ScalarError::Time { text: text.to_owned(), layout }),
     }
 }
 
@@ -196,7 +222,8 @@ fn parse_unusual_time(text: &str) -> Option<Timestamp> {
     let (date, rest) = text.split_once('T')?;
     let (clock, zone) = rest.split_at(rest.find(['Z', '+', '-'])?);
     let (whole, decimals) = clock.split_once(['.', ',']).unwrap_or((clock, "0"));
-    let decimals = decimals.get(..9).filter(|_| decimals.bytes().all(|byte| byte.is_ascii_digit())).unwrap_or(decimals);
+    let decimals =
+        if decimals.len() > 9 && decimals.bytes().all(|byte| byte.is_ascii_digit()) { &decimals[..9] } else { decimals };
     let time = format!("{whole:0>8}.{decimals}{zone}");
     match format!("{date}T{time}").parse() {
         Ok(parsed) => Some(parsed),
@@ -218,12 +245,12 @@ fn bytes_of_list(items: &[Value]) -> Result<Vec<u8>, TypeError> {
 }
 
 /// Decodes base64 as Go does: line breaks and unused bits are ignored.
-pub fn decode_base64(text: &str) -> Result<Vec<u8>, String> {
+pub fn decode_base64(text: &str) -> Result<Vec<u8>, Base64Error> {
     const LENIENT: GeneralPurpose =
         GeneralPurpose::new(&base64::alphabet::STANDARD, GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true));
     LENIENT.decode(text).or_else(|_| LENIENT.decode(text.replace(['\r', '\n'], ""))).map_err(|_| {
         let foreign = text.find(|letter: char| !letter.is_ascii_alphanumeric() && !"+/=\r\n".contains(letter));
-        format!("illegal base64 data at input byte {}", foreign.unwrap_or(text.len() / 4 * 4))
+        Base64Error { offset: foreign.unwrap_or(text.len() / 4 * 4) }
     })
 }
 
@@ -239,11 +266,11 @@ fn mismatch(expected: &Type, value: &Value, path: &Path) -> TypeError {
         Value::Object(_) => "object",
     };
     let fields = path.fields();
-    let place = fields.last().map_or("value".to_owned(), |(holder, _)| {
+    let destination = fields.last().map_or("value".to_owned(), |(holder, _)| {
         let names: Vec<&str> = fields.iter().map(|(_, name)| *name).collect();
         format!("struct field {}.{}", holder.name.rsplit('.').next().unwrap_or_default(), names.join("."))
     });
-    TypeError(format!("json: cannot unmarshal {found} into Go {place} of type {}", go_name(expected)))
+    TypeError(format!("json: cannot unmarshal {found} into Go {destination} of type {}", go_name(expected)))
 }
 
 fn go_name(value_type: &Type) -> String {
@@ -271,8 +298,8 @@ mod tests {
     use super::*;
     use crate::types;
 
-    fn normalized(name: &str, mut value: Value) -> Result<(Value, Vec<String>), String> {
-        normalize(&types::named(name).unwrap(), &mut value).map(|unknown| (value, unknown)).map_err(|error| error.0)
+    fn normalized(name: &str, mut value: Value) -> Result<(Value, Vec<String>), TypeError> {
+        normalize(&types::named(name).unwrap(), &mut value).map(|unknown| (value, unknown))
     }
 
     #[test]
@@ -294,7 +321,9 @@ mod tests {
             normalized("core.v1.Secret", json!({ "data": { "a": value } })).map(|(secret, _)| secret["data"].clone())
         };
         assert_eq!(data(json!([104, null, 255])), Ok(json!({ "a": "aAD/" })));
-        assert!(data(json!([256])).is_err() && data(json!(["a"])).is_err());
+        for list in [json!([256]), json!(["a"])] {
+            assert!(data(list).unwrap_err().0.ends_with("of type uint8"));
+        }
     }
 
     #[test]
@@ -323,12 +352,12 @@ mod tests {
         let pod = json!({ "spec": { "containers": [{ "ports": [{ "containerPort": "80" }] }] } });
         let expected =
             "json: cannot unmarshal string into Go struct field ContainerPort.spec.containers.ports.containerPort of type int32";
-        assert_eq!(normalized("core.v1.Pod", pod).unwrap_err(), expected);
+        assert_eq!(normalized("core.v1.Pod", pod).unwrap_err().0, expected);
     }
 
     #[test]
     fn nulls_cannot_become_any_number_of_structs() {
         let spec = json!({ "containers": vec![Value::Null; NESTED_LIMIT + 1] });
-        assert!(normalized("core.v1.PodSpec", spec).unwrap_err().contains("too large"));
+        assert!(normalized("core.v1.PodSpec", spec).unwrap_err().0.contains("too large"));
     }
 }

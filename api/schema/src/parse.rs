@@ -408,14 +408,14 @@ mod tests {
     fn depth_is_limited() {
         let nested = |depth: usize| format!("{}{}", "[".repeat(depth), "]".repeat(depth));
         assert!(parse_json(nested(DEPTH_LIMIT).as_bytes()).is_ok());
-        assert!(parse_json(nested(DEPTH_LIMIT + 1).as_bytes()).is_err());
+        assert!(matches!(parse_json(nested(DEPTH_LIMIT + 1).as_bytes()), Err(DecodeError::Json(_))));
         assert!(parse_yaml(nested(DEPTH_LIMIT).as_bytes()).is_ok());
-        assert!(parse_yaml(format!("- &a {}\n- [*a]", nested(DEPTH_LIMIT - 1)).as_bytes()).is_err());
+        assert!(matches!(parse_yaml(format!("- &a {}\n- [*a]", nested(DEPTH_LIMIT - 1)).as_bytes()), Err(DecodeError::Yaml(_))));
         let block = |depth: usize| (0..depth).map(|level| format!("{}a:\n", " ".repeat(level))).collect::<String>();
         assert!(parse_yaml(block(DEPTH_LIMIT).as_bytes()).is_ok());
-        assert!(parse_yaml(block(DEPTH_LIMIT + 1).as_bytes()).is_err());
+        assert!(matches!(parse_yaml(block(DEPTH_LIMIT + 1).as_bytes()), Err(DecodeError::Yaml(_))));
         for parse in [parse_json, parse_yaml] {
-            assert!(parse(nested(100_000).as_bytes()).is_err());
+            assert!(matches!(parse(nested(100_000).as_bytes()), Err(DecodeError::Json(_) | DecodeError::Yaml(_))));
         }
     }
 
@@ -426,7 +426,8 @@ mod tests {
             let before = level - 1;
             text.push_str(&format!("a{level}: &a{level} [{}]\n", vec![format!("*a{before}"); 9].join(",")));
         }
-        assert!(parse_yaml(text.as_bytes()).is_err());
+        // The bomb exceeds two limits: the number of lists, and the bytes that aliases add.
+        assert!(matches!(parse_yaml(text.as_bytes()), Err(DecodeError::TooManyNested | DecodeError::Yaml(_))));
     }
 
     proptest! {
@@ -441,8 +442,12 @@ mod tests {
         fn no_bytes_panic(bytes in proptest::collection::vec(any::<u8>(), 0..60)) {
             let json = parse_json(&bytes);
             let yaml = parse_yaml(&bytes);
-            prop_assert!(json.is_err() || json.unwrap().duplicates.len() < 30);
-            prop_assert!(yaml.is_err() || yaml.unwrap().repeated_keys.len() < 30);
+            if let Ok(parsed) = json {
+                prop_assert!(parsed.duplicates.len() < 30);
+            }
+            if let Ok(parsed) = yaml {
+                prop_assert!(parsed.repeated_keys.len() < 30);
+            }
         }
     }
 
@@ -456,6 +461,6 @@ mod tests {
     #[test]
     fn aliases_cannot_make_a_document_larger_than_a_body() {
         let document = format!("a: &a {}\nb: [{}]", "x".repeat(1 << 20), "*a,".repeat(8));
-        assert!(parse_yaml(document.as_bytes()).is_err());
+        assert!(matches!(parse_yaml(document.as_bytes()), Err(DecodeError::Yaml(_))));
     }
 }

@@ -88,6 +88,6 @@ mod tests {
             json!({ "a": [{ "b": 1 }], "c": { "d": 3 } })
         );
         assert_eq!(parse(json!({ "a": 1, "\n": 2, "c": 3 }))["c"], 3);
-        assert!(projection.parse(b"{\"e\":").is_err());
+        assert!(projection.parse(b"{\"e\":").unwrap_err().is_eof());
     }
 }

@@ -115,6 +115,6 @@ mod tests {
             super::from_slice(br#"{"size":1,"size":2,"ENV":[null,"\ud800"],"Parts":{"A":null,"b":{"size":null}}}"#).unwrap();
         let parts = [("A".to_owned(), Config::default()), ("b".to_owned(), Config::default())].into();
         assert_eq!(read, Config { size: 2, env: vec![String::new(), "\u{fffd}".to_owned()], parts });
-        assert!(super::from_slice::<Config>(br#"{"size":"1"}"#).is_err());
+        assert!(super::from_slice::<Config>(br#"{"size":"1"}"#).unwrap_err().is_data());
     }
 }

@@ -10,7 +10,7 @@ use base64::{
     engine::{GeneralPurpose, GeneralPurposeConfig},
 };
 
-pub use self::semver::Semver;
+pub use self::semver::{Semver, SemverError};
 
 const BASE64: GeneralPurpose =
     GeneralPurpose::new(&alphabet::STANDARD, GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true));
@@ -42,9 +42,15 @@ pub fn is_uri(text: &str) -> bool {
 
 /// The dashes are optional.
 pub fn is_uuid(text: &str) -> bool {
-    let rest = [8, 4, 4, 4, 12].into_iter().try_fold(text, |rest, length| {
-        let (digits, rest) = rest.strip_prefix('-').filter(|_| length != 8).unwrap_or(rest).split_at_checked(length)?;
-        digits.bytes().all(|b| b.is_ascii_hexdigit()).then_some(rest)
-    });
-    rest == Some("")
+    let mut rest = text;
+    for (group, length) in [8, 4, 4, 4, 12].into_iter().enumerate() {
+        if group > 0 {
+            rest = rest.strip_prefix('-').unwrap_or(rest);
+        }
+        match rest.split_at_checked(length) {
+            Some((digits, after)) if digits.bytes().all(|b| b.is_ascii_hexdigit()) => rest = after,
+            _ => return false,
+        }
+    }
+    rest.is_empty()
 }

@@ -10,26 +10,49 @@ pub struct Semver {
     pub prerelease: String,
 }
 
+/// Why a text is not a semantic version. `part` names a part of the version, such as `Major number`.
+#[derive(Debug, thiserror::Error)]
+pub enum SemverError {
+    #[error("Version string empty")]
+    Empty,
+    #[error("No Major.Minor.Patch elements found")]
+    TooFewNumbers,
+    #[error("short version cannot contain PreRelease/Build meta data")]
+    ShortWithSuffix,
+    #[error("Invalid character(s) found in {} {}", .part.to_lowercase(), quote(.text))]
+    InvalidCharacters { part: &'static str, text: String },
+    #[error("{part} must not contain leading zeroes {}", quote(.text))]
+    LeadingZeros { part: &'static str, text: String },
+    #[error("strconv.ParseUint: parsing \"\": invalid syntax")]
+    EmptyNumber,
+    #[error("strconv.ParseUint: parsing {}: value out of range", quote(.0))]
+    NumberOutOfRange(String),
+    #[error("{part} is empty")]
+    EmptyIdentifier { part: &'static str },
+}
+
 fn is_number(text: &str) -> bool {
     text.bytes().all(|b| b.is_ascii_digit())
 }
 
-fn number(text: &str, what: &str) -> Result<u64, String> {
+fn number(text: &str, part: &'static str) -> Result<u64, SemverError> {
     if !is_number(text) {
-        return Err(format!("Invalid character(s) found in {} {}", what.to_lowercase(), quote(text)));
+        return Err(SemverError::InvalidCharacters { part, text: text.to_owned() });
     }
     if text.len() > 1 && text.starts_with('0') {
-        return Err(format!("{what} must not contain leading zeroes {}", quote(text)));
+        return Err(SemverError::LeadingZeros { part, text: text.to_owned() });
     }
-    let why = if text.is_empty() { "invalid syntax" } else { "value out of range" };
-    text.parse().map_err(|_| format!("strconv.ParseUint: parsing {}: {why}", quote(text)))
+    if text.is_empty() {
+        return Err(SemverError::EmptyNumber);
+    }
+    text.parse().map_err(|_| SemverError::NumberOutOfRange(text.to_owned()))
 }
 
-fn check_identifier(text: &str, what: &str) -> Result<(), String> {
+fn check_identifier(text: &str, part: &'static str) -> Result<(), SemverError> {
     match text {
-        "" => Err(format!("{what} is empty")),
+        "" => Err(SemverError::EmptyIdentifier { part }),
         _ if text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-') => Ok(()),
-        _ => Err(format!("Invalid character(s) found in {} {}", what.to_lowercase(), quote(text))),
+        _ => Err(SemverError::InvalidCharacters { part, text: text.to_owned() }),
     }
 }
 
@@ -38,9 +61,9 @@ fn split_off(text: &str, separator: char) -> (&str, Option<&str>) {
 }
 
 impl Semver {
-    pub fn parse(text: &str) -> Result<Semver, String> {
+    pub fn parse(text: &str) -> Result<Semver, SemverError> {
         let [major, minor, rest] = text.splitn(3, '.').collect::<Vec<_>>()[..] else {
-            return Err(if text.is_empty() { "Version string empty" } else { "No Major.Minor.Patch elements found" }.into());
+            return Err(if text.is_empty() { SemverError::Empty } else { SemverError::TooFewNumbers });
         };
         let (rest, build) = split_off(rest, '+');
         let (patch, prerelease) = split_off(rest, '-');
@@ -51,15 +74,17 @@ impl Semver {
                 number(part, "Numeric PreRelease version")?;
             }
         }
-        build.iter().flat_map(|text| text.split('.')).try_for_each(|part| check_identifier(part, "Build meta data"))?;
+        for part in build.iter().flat_map(|text| text.split('.')) {
+            check_identifier(part, "Build meta data")?;
+        }
         Ok(Semver { numbers, prerelease: prerelease.unwrap_or_default().to_owned() })
     }
 
     /// Also takes a leading `v`, leading zeros, and fewer than three numbers.
-    pub fn parse_leniently(text: &str) -> Result<Semver, String> {
+    pub fn parse_leniently(text: &str) -> Result<Semver, SemverError> {
         let mut parts: Vec<&str> = text.strip_prefix('v').unwrap_or(text).splitn(3, '.').collect();
         if parts.len() < 3 && parts.last().is_some_and(|last| last.contains(['+', '-'])) {
-            return Err("short version cannot contain PreRelease/Build meta data".into());
+            return Err(SemverError::ShortWithSuffix);
         }
         parts.resize(3, "0");
         for part in &mut parts {
@@ -71,8 +96,12 @@ impl Semver {
     }
 
     pub fn precedence(&self, other: &Semver) -> Ordering {
-        let release = |version: &Semver| (version.numbers, version.prerelease.is_empty());
-        release(self).cmp(&release(other)).then_with(|| self.identifiers().cmp(other.identifiers()))
+        self.release().cmp(&other.release()).then_with(|| self.identifiers().cmp(other.identifiers()))
+    }
+
+    /// A release sorts after its prereleases.
+    fn release(&self) -> ([u64; 3], bool) {
+        (self.numbers, self.prerelease.is_empty())
     }
 
     /// `Ok` sorts before `Err`, as numbers do before words.

@@ -15,22 +15,54 @@ pub(crate) struct Url {
     query: String,
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("parse {}: {problem}", quote(.url))]
+pub(crate) struct UrlError {
+    url: String,
+    problem: UrlProblem,
+}
+
+/// What is wrong with a URL, in Go's words.
+#[derive(Debug, thiserror::Error)]
+enum UrlProblem {
+    #[error("net/url: invalid userinfo")]
+    UserInfo,
+    #[error("empty url")]
+    Empty,
+    #[error("net/url: invalid control character in URL")]
+    ControlCharacter,
+    #[error("missing protocol scheme")]
+    MissingScheme,
+    #[error("invalid URI for request")]
+    Relative,
+    #[error("invalid URL escape \"%{0}\"")]
+    Escape(String),
+    #[error("missing ']' in host")]
+    UnclosedBracket,
+    #[error("invalid IP-literal")]
+    IpLiteral,
+    #[error("invalid port {} after host", quote(.0))]
+    Port(String),
+    #[error("invalid character {} in host name", quote(&.0.to_string()))]
+    HostCharacter(char),
+}
+
 fn is_unreserved_or(byte: u8, others: &str) -> bool {
     byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) || others.as_bytes().contains(&byte)
 }
 
-fn unescape(text: &str) -> Result<Vec<u8>, String> {
+fn unescape(text: &str) -> Result<Vec<u8>, UrlProblem> {
     let mut parts = text.split('%');
     let mut bytes = Vec::from(parts.next().unwrap_or_default());
     for part in parts {
         let code = part.get(..2).filter(|code| !code.starts_with('+')).and_then(|code| u8::from_str_radix(code, 16).ok());
-        bytes.push(code.ok_or_else(|| format!("invalid URL escape \"%{part:.2}\""))?);
+        bytes.push(code.ok_or_else(|| UrlProblem::Escape(format!("{part:.2}")))?);
         bytes.extend(part.bytes().skip(2));
     }
     Ok(bytes)
 }
 
-fn unescape_text(text: &str) -> Result<String, String> {
+fn unescape_text(text: &str) -> Result<String, UrlProblem> {
     Ok(String::from_utf8_lossy(&unescape(text)?).into_owned())
 }
 
@@ -38,40 +70,41 @@ fn is_port(text: &str) -> bool {
     text.bytes().all(|b| b.is_ascii_digit())
 }
 
-fn parse_host(scheme: &str, authority: &str) -> Result<String, String> {
+fn parse_host(scheme: &str, authority: &str) -> Result<String, UrlProblem> {
     let (user, host) = authority.rsplit_once('@').unwrap_or(("", authority));
     let port = if let Some(inner) = host.strip_prefix('[') {
-        let (address, port) = inner.rsplit_once(']').ok_or("missing ']' in host")?;
-        address.split("%25").next().unwrap_or(address).parse::<Ipv6Addr>().map_err(|_| "invalid IP-literal")?;
+        let (address, port) = inner.rsplit_once(']').ok_or(UrlProblem::UnclosedBracket)?;
+        address.split("%25").next().unwrap_or(address).parse::<Ipv6Addr>().map_err(|_| UrlProblem::IpLiteral)?;
         port
     } else if host.contains('[') {
-        return Err("invalid IP-literal".into());
+        return Err(UrlProblem::IpLiteral);
     } else {
         // Other schemes may list several hosts, each with a port.
         let colon = if matches!(scheme, "http" | "https") { host.find(':') } else { host.rfind(':') };
         colon.map_or("", |colon| &host[colon..])
     };
     if !port.is_empty() && !port.strip_prefix(':').is_some_and(is_port) {
-        return Err(format!("invalid port {} after host", quote(port)));
+        return Err(UrlProblem::Port(port.to_owned()));
     }
     if let Some(byte) = host.bytes().find(|b| b.is_ascii() && !is_unreserved_or(*b, "!$&'()*+,;=:[]<>\"%")) {
-        return Err(format!("invalid character {} in host name", quote(&char::from(byte).to_string())));
+        return Err(UrlProblem::HostCharacter(char::from(byte)));
     }
     if let Some(ascii) = host.split('%').skip(1).find(|part| *part < "8" && !part.starts_with("25")) {
-        return Err(format!("invalid URL escape \"%{ascii:.2}\""));
+        return Err(UrlProblem::Escape(format!("{ascii:.2}")));
     }
     if !user.bytes().all(|b| is_unreserved_or(b, "!$&'()*+,;=:%@")) {
-        return Err("net/url: invalid userinfo".into());
+        return Err(UrlProblem::UserInfo);
     }
-    unescape(user).and_then(|_| unescape_text(host))
+    unescape(user)?;
+    unescape_text(host)
 }
 
 /// Reads a text without a fragment. `bare_authority` is the prefix that starts a host when there is no scheme.
-fn parse_parts(text: &str, bare_authority: Option<&str>) -> Result<Url, String> {
+fn parse_parts(text: &str, bare_authority: Option<&str>) -> Result<Url, UrlProblem> {
     match text {
-        "" => return Err("empty url".into()),
-        _ if text.contains(|c: char| c.is_ascii_control()) => return Err("net/url: invalid control character in URL".into()),
-        _ if text.starts_with(':') => return Err("missing protocol scheme".into()),
+        "" => return Err(UrlProblem::Empty),
+        _ if text.contains(|c: char| c.is_ascii_control()) => return Err(UrlProblem::ControlCharacter),
+        _ if text.starts_with(':') => return Err(UrlProblem::MissingScheme),
         _ => {}
     }
     let is_scheme = |name: &str| {
@@ -81,9 +114,15 @@ fn parse_parts(text: &str, bare_authority: Option<&str>) -> Result<Url, String> 
     let (mut path, query) = rest.split_once('?').unwrap_or((rest, ""));
     let mut url = Url { scheme: scheme.to_ascii_lowercase(), query: query.to_owned(), ..Url::default() };
     if !path.starts_with('/') && text != "*" {
-        return if scheme.is_empty() { Err("invalid URI for request".into()) } else { Ok(url) };
+        return if scheme.is_empty() { Err(UrlProblem::Relative) } else { Ok(url) };
     }
-    let marker = if scheme.is_empty() { bare_authority.filter(|_| !path.starts_with("///")) } else { Some("//") };
+    let marker = if !scheme.is_empty() {
+        Some("//")
+    } else if path.starts_with("///") {
+        None
+    } else {
+        bare_authority
+    };
     if let Some(rest) = marker.and_then(|marker| path.strip_prefix(marker)) {
         let (authority, rest) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         (url.host, path) = (parse_host(&url.scheme, authority)?, rest);
@@ -91,20 +130,23 @@ fn parse_parts(text: &str, bare_authority: Option<&str>) -> Result<Url, String> 
     unescape(path).map(|_| Url { path: path.to_owned(), ..url })
 }
 
-fn explain(text: &str, why: &str) -> String {
-    format!("parse {}: {why}", quote(text))
+impl UrlError {
+    fn new(url: &str, problem: UrlProblem) -> Self {
+        Self { url: url.to_owned(), problem }
+    }
 }
 
 /// Go's `ParseRequestURI`, which knows no fragments.
-pub(crate) fn check_request_uri(text: &str) -> Result<(), String> {
-    parse_parts(text, None).map(drop).map_err(|why| explain(text, &why))
+pub(crate) fn check_request_uri(text: &str) -> Result<(), UrlError> {
+    parse_parts(text, None).map(drop).map_err(|problem| UrlError::new(text, problem))
 }
 
 impl Url {
-    pub fn parse(text: &str) -> Result<Url, String> {
+    pub fn parse(text: &str) -> Result<Url, UrlError> {
         check_request_uri(text)?;
         let (main, fragment) = text.split_once('#').unwrap_or((text, ""));
-        let url = unescape(fragment).and_then(|_| parse_parts(main, Some("//"))).map_err(|why| explain(text, &why))?;
+        let url =
+            unescape(fragment).and_then(|_| parse_parts(main, Some("//"))).map_err(|problem| UrlError::new(text, problem))?;
         Ok(Url { text: url.scheme.clone() + &text[url.scheme.len()..], ..url })
     }
 
@@ -127,7 +169,7 @@ impl Url {
         self.query.split('&').filter(|pair| !pair.is_empty() && !pair.contains(';')).filter_map(|pair| {
             let pair = pair.replace('+', " ");
             let (key, value) = pair.split_once('=').unwrap_or((&pair, ""));
-            unescape_text(key).ok().zip(unescape_text(value).ok())
+            Some((unescape_text(key).ok()?, unescape_text(value).ok()?))
         })
     }
 }

@@ -39,15 +39,37 @@ pub(crate) struct Clause {
     problem: &'static str,
 }
 
-/// Ends after the first error.
-pub(crate) fn parts(mut template: &str) -> impl Iterator<Item = Result<FormatPart<'_>, String>> {
+/// Why a template cannot be filled in.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FormatError {
+    #[error("unexpected end of string")]
+    UnexpectedEnd,
+    #[error("could not parse formatting clause: {0}")]
+    Clause(ClauseError),
+    #[error("error during formatting: {problem}, was given {given}")]
+    WrongType { problem: &'static str, given: String },
+}
+
+/// What is wrong with the text after a `%`.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ClauseError {
+    #[error("error while parsing precision: could not find end of precision specifier")]
+    UnendedPrecision,
+    #[error("error while parsing precision: error while converting precision to integer")]
+    InvalidPrecision,
+    #[error("unrecognized formatting clause \"{0}\"")]
+    UnknownVerb(char),
+}
+
+/// Splits a template into plain text and clauses. The iterator ends after the first error.
+pub(crate) fn parts(mut template: &str) -> impl Iterator<Item = Result<FormatPart<'_>, FormatError>> {
     std::iter::from_fn(move || {
         let text = std::mem::take(&mut template);
         let next = match text.as_bytes() {
             [] => return None,
-            [b'%'] => Err("unexpected end of string".into()),
+            [b'%'] => Err(FormatError::UnexpectedEnd),
             [b'%', b'%', ..] => Ok((FormatPart::Text("%"), &text[2..])),
-            [b'%', ..] => clause(&text[1..]).map_err(|why| format!("could not parse formatting clause: {why}")),
+            [b'%', ..] => clause(&text[1..]).map_err(FormatError::Clause),
             _ => {
                 let (plain, rest) = text.split_at(text.find('%').unwrap_or(text.len()));
                 Ok((FormatPart::Text(plain), rest))
@@ -60,21 +82,17 @@ pub(crate) fn parts(mut template: &str) -> impl Iterator<Item = Result<FormatPar
     })
 }
 
-fn clause(text: &str) -> Result<(FormatPart<'_>, &str), String> {
+fn clause(text: &str) -> Result<(FormatPart<'_>, &str), ClauseError> {
     let (digits, rest) =
         text.strip_prefix('.').map_or(("6", text), |rest| rest.split_at(rest.bytes().take_while(u8::is_ascii_digit).count()));
-    let verb = rest.chars().next().ok_or("error while parsing precision: could not find end of precision specifier")?;
-    let precision: u8 =
-        digits.parse().map_err(|_| "error while parsing precision: error while converting precision to integer")?;
-    let (_, types, problem) = VERBS
-        .iter()
-        .find(|(letters, ..)| letters.contains(verb))
-        .ok_or_else(|| format!("unrecognized formatting clause \"{verb}\""))?;
+    let verb = rest.chars().next().ok_or(ClauseError::UnendedPrecision)?;
+    let precision: u8 = digits.parse().map_err(|_| ClauseError::InvalidPrecision)?;
+    let (_, types, problem) = VERBS.iter().find(|(letters, ..)| letters.contains(verb)).ok_or(ClauseError::UnknownVerb(verb))?;
     Ok((FormatPart::Clause(Clause { verb, precision: precision.into(), types, problem }), &rest[1..]))
 }
 
 impl Clause {
-    pub fn check(&self, type_name: &str) -> Result<(), String> {
+    pub fn check(&self, type_name: &str) -> Result<(), FormatError> {
         if type_name == "dyn" || self.types.split(' ').any(|taken| taken == type_name) {
             Ok(())
         } else {
@@ -82,8 +100,8 @@ impl Clause {
         }
     }
 
-    fn refusal(&self, type_name: &str) -> String {
-        format!("error during formatting: {}, was given {type_name}", self.problem)
+    fn refusal(&self, type_name: &str) -> FormatError {
+        FormatError::WrongType { problem: self.problem, given: type_name.to_owned() }
     }
 
     fn apply(&self, value: &Value, meter: &Meter) -> Evaluated<String> {

@@ -51,7 +51,7 @@ const FORMATS: [(&str, Validator); 13] = [
     ("dns1035LabelPrefix", |text| names::is_dns1035_label(&mask_trailing_dash(text))),
     ("qualifiedName", names::is_qualified_name),
     ("labelValue", names::is_label_value),
-    ("uri", |text| url::check_request_uri(text).err().into_iter().collect()),
+    ("uri", |text| url::check_request_uri(text).err().iter().map(ToString::to_string).collect()),
     ("uuid", |text| require(formats::is_uuid, text, "does not match the UUID format")),
     ("byte", |text| require(formats::is_base64, text, "invalid base64")),
     ("date", |text| require(formats::is_date, text, "invalid date")),
@@ -74,7 +74,10 @@ fn validate<'a>(call: &Call<'_, 'a>) -> Evaluated<Value<'a>> {
     let (_, validator) =
         FORMATS.iter().find(|(known, _)| matches!(call[0], Value::Format(name) if name == *known)).ok_or_else(no_overload)?;
     let problems = validator(call.text(1)?);
-    Value::optional((!problems.is_empty()).then(|| Value::strings(problems, call.meter)).transpose()?)
+    if problems.is_empty() {
+        return Value::optional(None);
+    }
+    Value::optional(Some(Value::strings(problems, call.meter)?))
 }
 
 fn quantity(value: &Value) -> Evaluated<Quantity> {
@@ -92,7 +95,7 @@ fn as_integer<'a>(call: &Call<'_, 'a>) -> Evaluated<Value<'a>> {
 }
 
 fn as_double<'a>(call: &Call<'_, 'a>) -> Evaluated<Value<'a>> {
-    // A sum has the notation of its first part, and this notation is also that of a float.
+    // A sum keeps the notation of its first operand, and the exponent notation can be parsed as a float.
     let one = Quantity::from_units(1, Format::DecimalExponent);
     (one + quantity(&call[0])? - one).to_string().parse().map(Value::Double).map_err(failed)
 }

@@ -71,16 +71,27 @@ fn is_global_unicast(address: IpAddr) -> bool {
         || is_link_local_unicast(address))
 }
 
-fn parse_address(text: &str) -> Result<IpAddr, String> {
-    text.parse().map_err(|_| format!("ParseAddr({}): unable to parse IP", quote(text)))
+/// Why a text is not an IP address or a CIDR.
+#[derive(Debug, thiserror::Error)]
+enum AddressError {
+    #[error("ParseAddr({}): unable to parse IP", quote(.0))]
+    Unparsable(String),
+    #[error("IPv4-mapped IPv6 address {} is not allowed", quote(.0))]
+    Mapped(String),
+    #[error("no '/'")]
+    NoSlash,
+    #[error("bad bits after slash: {}", quote(.0))]
+    BadLength(String),
+    #[error("prefix length out of range")]
+    LengthOutOfRange,
 }
 
-fn refuse_mapped(address: IpAddr, text: &str) -> Result<IpAddr, String> {
-    if address.to_canonical() == address {
-        Ok(address)
-    } else {
-        Err(format!("IPv4-mapped IPv6 address {} is not allowed", quote(text)))
-    }
+fn parse_address(text: &str) -> Result<IpAddr, AddressError> {
+    text.parse().map_err(|_| AddressError::Unparsable(text.to_owned()))
+}
+
+fn refuse_mapped(address: IpAddr, text: &str) -> Result<IpAddr, AddressError> {
+    if address.to_canonical() == address { Ok(address) } else { Err(AddressError::Mapped(text.to_owned())) }
 }
 
 fn address(value: &Value) -> Evaluated<IpAddr> {
@@ -95,25 +106,25 @@ fn address(value: &Value) -> Evaluated<IpAddr> {
     }
 }
 
-fn parse_prefix(text: &str) -> Result<(IpAddr, u8), String> {
-    let (address, digits) = text.rsplit_once('/').ok_or("no '/'")?;
+fn parse_prefix(text: &str) -> Result<(IpAddr, u8), AddressError> {
+    let (address, digits) = text.rsplit_once('/').ok_or(AddressError::NoSlash)?;
     let address = parse_address(address)?;
     let bits = digits
         .parse()
         .ok()
         .filter(|bits: &u64| bits.to_string() == digits)
-        .ok_or_else(|| format!("bad bits after slash: {}", quote(digits)))?;
-    let range = bits.try_into().ok().and_then(|bits| IpCidr::new(address, bits)).ok_or("prefix length out of range")?;
+        .ok_or_else(|| AddressError::BadLength(digits.to_owned()))?;
+    let range = bits.try_into().ok().and_then(|bits| IpCidr::new(address, bits)).ok_or(AddressError::LengthOutOfRange)?;
     Ok((address, range.prefix_length()))
 }
 
 fn parse_cidr<'a>(text: &str) -> Evaluated<Value<'a>> {
-    // Kubernetes says this twice.
+    // Kubernetes repeats this text in the message for a syntax error.
     const CONTEXT: &str = "network address parse error during conversion from string";
-    let parsed = parse_prefix(text).map_err(|why| format!("{CONTEXT}: netip.ParsePrefix({}): {why}", quote(text)));
-    parsed
-        .and_then(|(address, bits)| Ok(Cidr(refuse_mapped(address, text)?, bits)))
-        .map_err(|why| failed(format!("{CONTEXT}: {why}")))
+    let (address, bits) =
+        parse_prefix(text).map_err(|why| failed(format!("{CONTEXT}: {CONTEXT}: netip.ParsePrefix({}): {why}", quote(text))))?;
+    let address = refuse_mapped(address, text).map_err(|why| failed(format!("{CONTEXT}: {why}")))?;
+    Ok(Cidr(address, bits))
 }
 
 fn range(value: &Value) -> Evaluated<IpCidr> {

@@ -1,6 +1,6 @@
 //! Expressions that try to use up stack, memory or time.
 
-use trireme_cel::{EvalError, check_pattern};
+use trireme_cel::{CompileError, EvalError, PatternProblem, check_pattern};
 
 use crate::fixture::{BUDGET, compile, evaluate};
 
@@ -31,7 +31,7 @@ fn deep_nesting_leaves_stack_for_the_caller_or_is_refused() {
         let pattern = "(a|b".repeat(32) + &")*".repeat(32);
         let both = format!("{}''.matches('{pattern}'){}", "[1].all(x,".repeat(247), ")".repeat(247));
         assert!(evaluate(&compile(&both).unwrap(), BUDGET).is_ok());
-        assert!(compile(&"!{1:".repeat(6000)).is_err());
+        assert!(matches!(compile(&"!{1:".repeat(6000)), Err(CompileError::Invalid(_))));
     };
     std::thread::Builder::new().stack_size(3 << 19).spawn(test).unwrap().join().unwrap();
 }
@@ -79,6 +79,11 @@ fn exploding_evaluations_are_stopped() {
 #[test]
 fn huge_patterns_are_refused() {
     for part in ["(", "[", "[[:", "a", "{1", r"\pL{1000}", r"(?i)[\x00-\x{10FFFF}]", "(?i)"] {
-        assert!(check_pattern(&part.repeat(400_001)).is_err(), "{part}");
+        let expected = match part {
+            "(" => PatternProblem::TooDeep,
+            "[" => PatternProblem::MissingBracket,
+            _ => PatternProblem::TooLarge,
+        };
+        assert_eq!(check_pattern(&part.repeat(400_001)).unwrap_err().problem, expected, "{part}");
     }
 }

@@ -22,7 +22,7 @@ use super::{
 use crate::{
     cells::TableColumn,
     metadata,
-    registry::{Behaviour, Context, ConversionWebhook, Part, ScalePaths},
+    registry::{Behaviour, Context, ConversionError, ConversionWebhook, Part, ScalePaths},
     validation::Field,
 };
 
@@ -71,14 +71,16 @@ impl OtherVersions for Custom {
 
 impl Behaviour for Custom {
     fn decode(&self, object: &mut Value) -> Result<Vec<String>, TypeError> {
-        self.schema.compiled().decode(object, Origin::Request).map_err(TypeError)
+        self.schema.compiled().decode(object, Origin::Request).map_err(TypeError::from)
     }
 
     fn prepare(&self, new: &mut Value, old: Option<&Value>, context: &Context) {
         if let (Some(old), Part::Status) = (old, context.part) {
             let sent = std::mem::replace(new, old.clone());
-            let kept = ["status", "metadata.managedFields", "metadata.resourceVersion"];
-            return kept.into_iter().for_each(|path| new.copy_from(&sent, path));
+            for path in ["status", "metadata.managedFields", "metadata.resourceVersion"] {
+                new.copy_from(&sent, path);
+            }
+            return;
         }
         let old = old.unwrap_or(&Value::Null);
         if self.has_status {
@@ -111,19 +113,19 @@ impl Behaviour for Custom {
         schema.validate_rules(new, old);
     }
 
-    fn convert(&self, mut object: Value, api_version: &str) -> Result<Value, String> {
+    fn convert(&self, mut object: Value, api_version: &str) -> Result<Value, ConversionError> {
         let schemas = &self.schemas.by_api_version;
         let from = object["apiVersion"].text();
-        let target = schemas.get(api_version).ok_or_else(|| format!("{api_version} is not a version of this kind"))?;
+        let target = schemas.get(api_version).ok_or_else(|| ConversionError::UnknownTargetVersion(api_version.to_owned()))?;
         let is_other_version = from != api_version;
         if is_other_version && self.schemas.webhook.is_some() {
-            return Err(format!("cannot convert from {from} to {api_version} without the conversion webhook"));
+            return Err(ConversionError::NeedsWebhook { from: from.to_owned(), to: api_version.to_owned() });
         }
         // An object stays readable after its version was removed from the CRD.
-        schemas.get(from).unwrap_or(target).compiled().decode(&mut object, Origin::Store)?;
+        schemas.get(from).unwrap_or(target).compiled().decode(&mut object, Origin::Store).map_err(TypeError::from)?;
         if is_other_version {
             object.set("apiVersion", api_version);
-            target.compiled().decode(&mut object, Origin::OtherVersion)?;
+            target.compiled().decode(&mut object, Origin::OtherVersion).map_err(TypeError::from)?;
         }
         Ok(object)
     }
@@ -132,9 +134,10 @@ impl Behaviour for Custom {
         self.schemas.webhook.as_ref()
     }
 
-    fn prune_converted(&self, object: &mut Value) -> Result<(), String> {
-        let schema = self.schemas.by_api_version.get(object["apiVersion"].text()).ok_or("the kind has no such version")?;
-        schema.compiled().decode(object, Origin::OtherVersion).map(drop)
+    fn prune_converted(&self, object: &mut Value) -> Result<(), ConversionError> {
+        let schema = self.schemas.by_api_version.get(object["apiVersion"].text()).ok_or(ConversionError::UnknownObjectVersion)?;
+        schema.compiled().decode(object, Origin::OtherVersion).map_err(TypeError::from)?;
+        Ok(())
     }
 
     fn reset_fields(&self, part: Part) -> &'static [&'static str] {

@@ -10,6 +10,6 @@ mod resources;
 pub(crate) mod schema;
 
 pub use self::{
-    conversion_review::ConversionReview,
+    conversion_review::{ConversionReview, ReviewError},
     resources::{is_established, versions},
 };

@@ -17,7 +17,7 @@ use super::{
     gated_fields,
 };
 use crate::{
-    registry::{Behaviour, Context, Deletion, Part},
+    registry::{Behaviour, Context, ConversionError, Deletion, Part},
     validation::Field,
 };
 
@@ -209,9 +209,10 @@ impl Behaviour for BuiltIn {
         }
     }
 
-    fn convert(&self, mut object: Value, api_version: &str) -> Result<Value, String> {
+    fn convert(&self, mut object: Value, api_version: &str) -> Result<Value, ConversionError> {
         let from = object["apiVersion"].text().to_owned();
-        self.rules.decode(&mut object, &from, api_version).map(|_| object).map_err(|error| error.0)
+        self.rules.decode(&mut object, &from, api_version)?;
+        Ok(object)
     }
 
     fn has_effect(&self) -> bool {

@@ -209,7 +209,8 @@ fn rows_of_tables() {
 fn selectors() {
     let text = |count: usize| (0..count).map(|number| format!("x{number}!=1")).collect::<Vec<_>>().join(",");
     assert!(LabelSelector::parse(&text(250)).is_ok() && FieldSelector::parse(&text(250)).is_ok());
-    assert!(LabelSelector::parse(&text(251)).is_err() && FieldSelector::parse(&text(251)).is_err());
+    assert!(LabelSelector::parse(&text(251)).is_err_and(|error| error.to_string().contains("more than 250 requirements")));
+    assert!(FieldSelector::parse(&text(251)).is_err_and(|error| error.to_string().contains("more than 250 requirements")));
 }
 
 #[test]

@@ -6,7 +6,7 @@ use serde_json::Value;
 use trireme_primitives::field_paths::shortened;
 
 use super::{
-    check::check,
+    check::{TypeMismatches, check},
     conflict::Conflicts,
     diff::is_same,
     element::SHOWN_LIMIT_BYTES,
@@ -35,7 +35,7 @@ pub enum ApplyError {
     HasManagedFields,
     /// The configuration does not fit the type.
     #[error("failed to create typed patch object ({object}): {errors}")]
-    Mismatch { object: String, errors: String },
+    Mismatch { object: String, errors: TypeMismatches },
     #[error("{}", .0.message)]
     Conflicts(Conflicts),
 }

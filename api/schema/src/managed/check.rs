@@ -1,6 +1,6 @@
 //! Checks an applied configuration against its type. It need not be complete, and null is allowed for any field.
 
-use std::collections::HashSet;
+use std::{collections::HashSet, fmt};
 
 use serde_json::{Map, Value};
 use trireme_primitives::field_paths::shortened;
@@ -15,14 +15,25 @@ const ERRORS_LIMIT: usize = 100;
 /// An item without a key gets a copy of the default, which a custom schema can make large.
 const KEYS_LIMIT_BYTES: usize = 16 << 20;
 
-pub fn check(value_type: &Type, value: &Value) -> Result<(), String> {
+/// Everything in a configuration that does not fit its type. Each message starts with the path of its field.
+#[derive(Debug, thiserror::Error)]
+pub struct TypeMismatches {
+    messages: Vec<String>,
+}
+
+impl fmt::Display for TypeMismatches {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.messages[..] {
+            [message] => f.write_str(message),
+            messages => write!(f, "errors:\n  {}", messages.join("\n  ")),
+        }
+    }
+}
+
+pub fn check(value_type: &Type, value: &Value) -> Result<(), TypeMismatches> {
     let mut walk = Walk::default();
     walk.value(value_type, value);
-    match &walk.errors[..] {
-        [] => Ok(()),
-        [error] => Err(error.clone()),
-        errors => Err(format!("errors:\n  {}", errors.join("\n  "))),
-    }
+    if walk.errors.is_empty() { Ok(()) } else { Err(TypeMismatches { messages: walk.errors }) }
 }
 
 #[derive(Default)]
@@ -59,7 +70,11 @@ impl Walk {
             (Type::List(list), Value::Array(items)) => self.items(list, items),
             (Type::Struct(_) | Type::Map(_), _) => self.fail(&expected("map", value)),
             (Type::List(_), _) => self.fail(&expected("list", value)),
-            (Type::Scalar(scalar), _) => scalar_error(scalar, value).into_iter().for_each(|message| self.fail(&message)),
+            (Type::Scalar(scalar), _) => {
+                if let Some(message) = scalar_error(scalar, value) {
+                    self.fail(&message);
+                }
+            }
         }
     }
 
@@ -121,16 +136,17 @@ fn item_error(list: &List, item: &Value) -> Option<String> {
 
 fn scalar_error(scalar: &Scalar, value: &Value) -> Option<String> {
     match scalar {
-        Scalar::String | Scalar::Enum(_) | Scalar::Bytes => {
-            (!value.is_string()).then(|| format!("expected string, got &value.valueUnstructured{{Value:{}}}", go_syntax(value)))
+        Scalar::String | Scalar::Enum(_) | Scalar::Bytes if !value.is_string() => {
+            Some(format!("expected string, got &value.valueUnstructured{{Value:{}}}", go_syntax(value)))
         }
-        Scalar::Int32 | Scalar::Int64 | Scalar::Float => {
-            (!value.is_number()).then(|| format!("expected numeric (int or float), got {}", go_type(value)))
+        Scalar::Int32 | Scalar::Int64 | Scalar::Float if !value.is_number() => {
+            Some(format!("expected numeric (int or float), got {}", go_type(value)))
         }
-        Scalar::Bool => (!value.is_boolean()).then(|| expected("boolean", value)),
-        Scalar::Quantity | Scalar::Time | Scalar::MicroTime | Scalar::IntOrString => {
-            (value.is_object() || value.is_array()).then(|| expected("any scalar", value))
+        Scalar::Bool if !value.is_boolean() => Some(expected("boolean", value)),
+        Scalar::Quantity | Scalar::Time | Scalar::MicroTime | Scalar::IntOrString if value.is_object() || value.is_array() => {
+            Some(expected("any scalar", value))
         }
+        _ => None,
     }
 }
 

@@ -19,10 +19,10 @@ mod shape;
 
 pub use self::{
     apply::{ApplyError, OnConflict},
-    check::{go_text, go_type},
+    check::{TypeMismatches, go_text, go_type},
     conflict::{Conflict, Conflicts},
     entry::{MANAGED_FIELDS, restore_times_if_unchanged},
     manager::{FieldManager, OtherVersions},
-    overlay::overlay,
+    overlay::{OverlayError, overlay},
     scale::ReplicaPaths,
 };

@@ -2,18 +2,30 @@
 
 use serde_json::Value;
 
-use super::{check::check, merge::merge, shape::Shape};
+use super::{
+    check::{TypeMismatches, check},
+    merge::merge,
+    shape::Shape,
+};
 use crate::{json::Json, types::Type};
 
-/// # Errors
-/// When the configuration does not fit the type, or would replace a whole list, map or struct.
-pub fn overlay(object_type: &Type, object: &Value, configuration: &Value) -> Result<Value, String> {
-    check(object_type, configuration).map_err(|why| format!("failed to convert patch object to typed object: {why}"))?;
+/// Why an apply configuration cannot be merged into an object.
+#[derive(Debug, thiserror::Error)]
+pub enum OverlayError {
+    #[error("failed to convert patch object to typed object: {0}")]
+    Mismatch(TypeMismatches),
+    /// The configuration would replace a whole list, map or struct.
+    #[error("invalid ApplyConfiguration: may not mutate atomic arrays, maps or structs: {}", .paths.join(", "))]
+    Atomic { paths: Vec<String> },
+}
+
+/// Returns a copy of the object with the configuration merged into it.
+pub fn overlay(object_type: &Type, object: &Value, configuration: &Value) -> Result<Value, OverlayError> {
+    check(object_type, configuration).map_err(OverlayError::Mismatch)?;
     let mut atomic_paths = Vec::new();
     find_atomic(Shape::Object(object_type), configuration, "", &mut atomic_paths);
     if !atomic_paths.is_empty() {
-        let paths = atomic_paths.join(", ");
-        return Err(format!("invalid ApplyConfiguration: may not mutate atomic arrays, maps or structs: {paths}"));
+        return Err(OverlayError::Atomic { paths: atomic_paths });
     }
     let mut merged = object.clone();
     merge(Shape::Object(object_type), &mut merged, configuration);

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::{
     PatchError,
-    pointer::{self, locate},
+    pointer::{self, PointerError, locate},
 };
 use crate::{
     json::Json,
@@ -45,24 +45,20 @@ struct Patching {
 impl Patching {
     fn apply(&mut self, operation: &Value) -> Result<(), PatchError> {
         let name = operation["op"].as_str().unwrap_or("unknown");
-        let pointer = |field: &str| {
-            let missing = || PatchError::Apply(format!("{name} operation failed to decode {field}: missing value"));
-            operation[field].as_str().ok_or_else(missing)
-        };
         let value = &operation["value"];
         match name {
-            "add" => self.add(name, pointer("path")?, value.clone()),
-            "remove" => self.remove(name, pointer("path")?).map(drop),
-            "replace" => self.replace(pointer("path")?, value),
+            "add" => self.add(name, pointer_field(operation, name, "path")?, value.clone()),
+            "remove" => self.remove(name, pointer_field(operation, name, "path")?).map(drop),
+            "replace" => self.replace(pointer_field(operation, name, "path")?, value),
             "move" => {
-                let moved = self.remove(name, pointer("from")?)?;
-                self.add(name, pointer("path")?, moved)
+                let moved = self.remove(name, pointer_field(operation, name, "from")?)?;
+                self.add(name, pointer_field(operation, name, "path")?, moved)
             }
             "copy" => {
-                let copied = self.copy(pointer("from")?)?;
-                self.add(name, pointer("path")?, copied)
+                let copied = self.copy(pointer_field(operation, name, "from")?)?;
+                self.add(name, pointer_field(operation, name, "path")?, copied)
             }
-            "test" => self.test(pointer("path")?, value),
+            "test" => self.test(pointer_field(operation, name, "path")?, value),
             _ => Err(PatchError::Apply(format!("Unexpected kind: {name}"))),
         }
     }
@@ -119,11 +115,18 @@ impl Patching {
     }
 }
 
+/// Reads the `path` or the `from` of the operation called `name`.
+fn pointer_field<'a>(operation: &'a Value, name: &str, field: &str) -> Result<&'a str, PatchError> {
+    operation[field]
+        .as_str()
+        .ok_or_else(|| PatchError::Apply(format!("{name} operation failed to decode {field}: missing value")))
+}
+
 fn missing(operation: &str, what: &str) -> PatchError {
     PatchError::Apply(format!("{operation} operation does not apply: {what}: missing value"))
 }
 
-fn failed(operation: &str, path: &str, why: &str) -> PatchError {
+fn failed(operation: &str, path: &str, why: &PointerError) -> PatchError {
     PatchError::Apply(format!("error in {operation} for path: '{path}': {why}"))
 }
 

@@ -9,6 +9,17 @@ pub enum Location<'a> {
     Item(&'a mut Vec<Value>, String),
 }
 
+/// Why the last key of a pointer names nothing in its parent.
+#[derive(Debug, thiserror::Error)]
+pub enum PointerError {
+    #[error("strconv.Atoi: parsing {0:?}: invalid syntax")]
+    NotAnIndex(String),
+    #[error("Unable to access invalid index: {0}: invalid index referenced")]
+    IndexOutOfRange(isize),
+    #[error("Unable to remove nonexistent key: {0}: missing value")]
+    MissingKey(String),
+}
+
 /// The number of lists and maps around the value at a path.
 pub fn depth(path: &str) -> usize {
     path.matches('/').count()
@@ -36,24 +47,22 @@ pub fn locate<'a>(root: &'a mut Value, path: &str) -> Option<Location<'a>> {
     }
 }
 
-/// One of `count` positions.
-fn position(key: &str, count: usize) -> Result<usize, String> {
-    let index: isize = key.parse().map_err(|_| format!("strconv.Atoi: parsing {key:?}: invalid syntax"))?;
+/// Reads `key` as an index below `count`. A negative index counts from the end.
+fn position(key: &str, count: usize) -> Result<usize, PointerError> {
+    let index: isize = key.parse().map_err(|_| PointerError::NotAnIndex(key.to_owned()))?;
     let position = usize::try_from(index).ok().or_else(|| count.checked_add_signed(index));
-    position
-        .filter(|position| *position < count)
-        .ok_or_else(|| format!("Unable to access invalid index: {index}: invalid index referenced"))
+    position.filter(|position| *position < count).ok_or(PointerError::IndexOutOfRange(index))
 }
 
 impl Location<'_> {
-    pub fn get(&self) -> Result<&Value, String> {
+    pub fn get(&self) -> Result<&Value, PointerError> {
         match self {
             Self::Field(fields, key) => Ok(fields.get(key).unwrap_or(&Value::Null)),
             Self::Item(items, key) => Ok(&items[position(key, items.len())?]),
         }
     }
 
-    pub fn replace(self, value: Value) -> Result<(), String> {
+    pub fn replace(self, value: Value) -> Result<(), PointerError> {
         match self {
             Self::Field(fields, key) => drop(fields.insert(key, value)),
             Self::Item(items, key) => {
@@ -64,7 +73,7 @@ impl Location<'_> {
         Ok(())
     }
 
-    pub fn add(self, value: Value) -> Result<(), String> {
+    pub fn add(self, value: Value) -> Result<(), PointerError> {
         match self {
             Self::Field(fields, key) => drop(fields.insert(key, value)),
             Self::Item(items, key) if key == "-" => items.push(value),
@@ -73,11 +82,9 @@ impl Location<'_> {
         Ok(())
     }
 
-    pub fn remove(self) -> Result<Value, String> {
+    pub fn remove(self) -> Result<Value, PointerError> {
         match self {
-            Self::Field(fields, key) => {
-                fields.remove(&key).ok_or_else(|| format!("Unable to remove nonexistent key: {key}: missing value"))
-            }
+            Self::Field(fields, key) => fields.remove(&key).ok_or(PointerError::MissingKey(key)),
             Self::Item(items, key) => Ok(items.remove(position(&key, items.len())?)),
         }
     }

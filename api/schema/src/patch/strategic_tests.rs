@@ -35,7 +35,8 @@ fn cases() {
 fn a_large_item_is_not_merged_again_and_again() {
     let pod = |count| json!({ "spec": { "containers": vec![json!({ "name": "a", "env": [] }); count] } });
     let patched = |count| strategic_merge_patch(&types::named(POD).unwrap(), &pod(1), &pod(count));
-    assert!(patched(REPEATS_LIMIT).is_ok() && patched(REPEATS_LIMIT + 1).is_err());
+    assert!(patched(REPEATS_LIMIT).is_ok());
+    assert!(patched(REPEATS_LIMIT + 1).unwrap_err().to_string().contains("names the same item"));
 }
 
 fn containers() -> impl Strategy<Value = Value> {

@@ -22,14 +22,14 @@ impl Plugin for LimitRanger {
 
     async fn mutate(&self, write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
         for range in ranges(write, draft) {
-            limits::set_defaults(&range, &mut draft.object).map_err(|why| write.target.forbidden(&why))?;
+            limits::set_defaults(&range, &mut draft.object).map_err(|why| write.target.forbidden(&why.to_string()))?;
         }
         Ok(())
     }
 
     async fn validate(&self, write: &WriteRequest<'_>, draft: &Draft<'_>) -> Result<TransactionExtras, Status> {
         for range in ranges(write, draft) {
-            limits::check(&range, &draft.object).map_err(|why| write.target.forbidden(&why))?;
+            limits::check(&range, &draft.object).map_err(|why| write.target.forbidden(&why.to_string()))?;
         }
         Ok(TransactionExtras::default())
     }

@@ -90,7 +90,7 @@ impl Plugin for ResourceQuota {
         // The caches may still have a deleted quota whose name is now used again.
         for cached in quotas.iter().filter(|cached| resource != "resourcequotas" || cached.name() != target.name) {
             let mut quota = cached.value();
-            let has_risen = charge.add_to(&mut quota).map_err(|why| target.forbidden(&why))?;
+            let has_risen = charge.add_to(&mut quota).map_err(|why| target.forbidden(&why.to_string()))?;
             // A first count that is under way may miss this object. Writing the quota makes that count start again.
             if has_risen || accounting::awaits_first_count(&quota, &resource) {
                 let key = keys::object_key(quota_resource, cached.namespace(), cached.name());

@@ -75,9 +75,13 @@ impl<'a> Converter<'a> {
         }
         // The webhook decides how much work its response is, so it does not get the threads of a privileged caller.
         let read = move || match &response {
-            Ok(body) => review.read(Ok(&unicode::repair(body)), keep),
-            Err(error) => review.read(Err(error.to_string()), keep),
+            Ok(body) => review.read(&unicode::repair(body), keep),
+            Err(error) => Err(review.call_failed(error)),
         };
-        self.conversions.work_pool.run(CallerClass::Others, read).await.map_err(|why| Status::new(500, Reason::Unknown, why))
+        self.conversions
+            .work_pool
+            .run(CallerClass::Others, read)
+            .await
+            .map_err(|error| Status::new(500, Reason::Unknown, error.to_string()))
     }
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use trireme_kinds::{
     cells::{self, TableColumn},
     custom,
-    registry::{Behaviour, Context, Part, Resource, Versions},
+    registry::{Behaviour, Context, ConversionError, Part, Resource, Versions},
     validation::Field,
 };
 use trireme_primitives::quantity::Quantity;
@@ -115,7 +115,7 @@ impl Behaviour for ReadOnly {
 
     fn validate(&self, _: &Field, _: Option<&Value>, _: &Context) {}
 
-    fn convert(&self, object: Value, _: &str) -> Result<Value, String> {
+    fn convert(&self, object: Value, _: &str) -> Result<Value, ConversionError> {
         Ok(object)
     }
 

@@ -80,7 +80,7 @@ impl<'a> Documents<'a> {
             Event::Alias(name) => (None, self.follow_alias(&name, depth, line)?),
             Event::Scalar { anchor, tag, text, is_plain } => {
                 let scalar = match tag {
-                    Some(tag) => Scalar::tagged(&text, &tag).map_err(|why| Error::invalid(line, why))?,
+                    Some(tag) => Scalar::tagged(&text, &tag).map_err(|error| Error::invalid(line, error.to_string()))?,
                     None if is_plain => Scalar::plain(&text),
                     None => Scalar::quoted(&text),
                 };

@@ -24,6 +24,15 @@ pub(super) enum Meaning {
     Text,
 }
 
+/// Why a value does not fit its tag.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TagError {
+    #[error("!!binary value contains invalid base64 data")]
+    InvalidBase64,
+    #[error("cannot decode the value as a !!{tag}")]
+    Mismatch { tag: String },
+}
+
 impl Scalar {
     pub(super) fn plain(text: &str) -> Self {
         Self { text: text.into(), is_text: false }
@@ -34,11 +43,11 @@ impl Scalar {
     }
 
     /// A value with a tag such as `!!int`, which must fit it. Unknown tags make text.
-    pub(super) fn tagged(text: &str, tag: &str) -> Result<Self, String> {
+    pub(super) fn tagged(text: &str, tag: &str) -> Result<Self, TagError> {
         match (tag.strip_prefix(TAG_PREFIX).unwrap_or_default(), meaning(text)) {
             ("binary", _) => {
                 let bytes = STANDARD.decode(text.replace(['\r', '\n'], ""));
-                let bytes = bytes.map_err(|_| "!!binary value contains invalid base64 data")?;
+                let bytes = bytes.map_err(|_| TagError::InvalidBase64)?;
                 Ok(Self::quoted(&String::from_utf8_lossy(&bytes)))
             }
             ("null", Meaning::Null)
@@ -46,7 +55,7 @@ impl Scalar {
             | ("int" | "float", Meaning::Integer(_))
             | ("float", Meaning::Float(_))
             | ("merge", Meaning::Text) => Ok(Self::plain(text)),
-            (name @ ("null" | "bool" | "int" | "float"), _) => Err(format!("cannot decode the value as a !!{name}")),
+            (name @ ("null" | "bool" | "int" | "float"), _) => Err(TagError::Mismatch { tag: name.to_owned() }),
             _ => Ok(Self::quoted(text)),
         }
     }

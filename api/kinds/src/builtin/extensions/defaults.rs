@@ -60,7 +60,9 @@ impl Walk {
 /// Returns whether the resources in a default are valid.
 fn validate_fields(default: &Field, schema: &Schema) -> bool {
     let mut decoded = default.value().clone();
-    let Ok(unknown) = schema.decode(&mut decoded, Origin::Default).map_err(|why| default.invalid(why)) else { return false };
+    let Ok(unknown) = schema.decode(&mut decoded, Origin::Default).map_err(|why| default.invalid(why.to_string())) else {
+        return false;
+    };
     if !unknown.is_empty() {
         default.invalid("must not have unknown fields");
     }

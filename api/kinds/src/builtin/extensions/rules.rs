@@ -68,12 +68,12 @@ impl Costs {
         for (source, rule) in sources.each().zip(&schema.rules) {
             let condition = source.at("rule");
             let message = source.at("messageExpression");
-            let programs = rule.programs(self_type).as_ref().inspect_err(|why| condition.invalid(*why));
+            let programs = rule.programs(self_type).as_ref().inspect_err(|why| condition.invalid(why.to_string()));
             if let Ok(programs) = programs {
                 self.add(&condition, "estimated rule cost", programs.condition.max_cost().saturating_mul(runs));
                 match &programs.message {
                     Some(Ok(program)) => self.add(&message, "estimated messageExpression cost", program.max_cost()),
-                    Some(Err(why)) => message.invalid(why),
+                    Some(Err(why)) => message.invalid(why.to_string()),
                     None => {}
                 }
             }

@@ -158,9 +158,17 @@ fn validate_column(column: &Field) {
 fn validate_selectable(fields: &Field, schema: &Schema) {
     let mut seen = HashSet::new();
     for path in fields.each().map(|field| field.at("jsonPath")).filter(Field::require) {
-        let found =
-            if path.text().contains('[') { Err("array notation is not allowed".into()) } else { schema.resolve(path.text()) };
-        let Ok((shown, target)) = found.inspect_err(|why| path.invalid(format!("is an invalid path: {why}"))) else { continue };
+        if path.text().contains('[') {
+            path.invalid("is an invalid path: array notation is not allowed");
+            continue;
+        }
+        let (shown, target) = match schema.resolve(path.text()) {
+            Ok(found) => found,
+            Err(why) => {
+                path.invalid(format!("is an invalid path: {why}"));
+                continue;
+            }
+        };
         if shown.split('.').next() == Some("metadata") {
             path.invalid("must not point to fields in metadata");
         }

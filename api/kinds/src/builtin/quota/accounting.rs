@@ -23,6 +23,20 @@ const REQUIRED_OF_CONTAINERS: [(&str, &str); 6] = [
     ("requests.memory", "resources.requests.memory"),
 ];
 
+/// Why a quota refuses a write. The client gets the message with a 403.
+#[derive(Debug, thiserror::Error)]
+pub enum QuotaError {
+    /// Containers lack requests or limits that the quota restricts.
+    #[error("failed quota: {quota}: must specify {}", .amounts.join("; "))]
+    Unspecified { quota: String, amounts: Vec<String> },
+    /// The usage has not been counted yet.
+    #[error("status unknown for quota: {quota}, resources: {}", joined(.resources))]
+    UsageUnknown { quota: String, resources: Vec<String> },
+    /// Each of the amounts lists only the exceeded resources, as in `cpu=2,pods=1`.
+    #[error("exceeded quota: {quota}, requested: {requested}, used: {used}, limited: {hard}")]
+    Exceeded { quota: String, requested: String, used: String, hard: String },
+}
+
 /// A write, as quotas see it.
 pub struct Charge<'a> {
     pub resource: &'a str,
@@ -38,8 +52,8 @@ impl Charge<'_> {
         self.new.amounts.iter().any(|(name, after)| *after > before(name))
     }
 
-    /// Adds the increase to `status.used`, and returns whether there is any. An error is the reason for a 403.
-    pub fn add_to(&self, quota: &mut Value) -> Result<bool, String> {
+    /// Adds the increase to `status.used`, and returns whether there is any.
+    pub fn add_to(&self, quota: &mut Value) -> Result<bool, QuotaError> {
         let mut hard = parse(quota.at("status.hard"));
         hard.retain(|name, _| consumers_of(name).any(|consumer| consumer == self.resource));
         if !self.new.scopes.match_quota(quota) {
@@ -49,10 +63,10 @@ impl Charge<'_> {
         let used = parse(quota.at("status.used"));
         let unspecified = unspecified(self.object, &hard);
         if !unspecified.is_empty() {
-            return Err(format!("failed quota: {quota_name}: must specify {}", unspecified.join("; ")));
+            return Err(QuotaError::Unspecified { quota: quota_name.to_owned(), amounts: unspecified });
         }
         if !hard.keys().all(|name| used.contains_key(name)) {
-            return Err(format!("status unknown for quota: {quota_name}, resources: {}", joined(hard.keys())));
+            return Err(QuotaError::UsageUnknown { quota: quota_name.to_owned(), resources: hard.into_keys().collect() });
         }
         let old = self.old.as_ref().filter(|old| old.scopes.match_quota(quota));
         let increase =
@@ -64,7 +78,7 @@ impl Charge<'_> {
         if !exceeded.is_empty() {
             let show = |amounts| joined(exceeded.iter().map(|name| format!("{name}={}", amount(amounts, name))));
             let [requested, used, hard] = [&requested, &used, &hard].map(show);
-            return Err(format!("exceeded quota: {quota_name}, requested: {requested}, used: {used}, limited: {hard}"));
+            return Err(QuotaError::Exceeded { quota: quota_name.to_owned(), requested, used, hard });
         }
         for name in requested.keys() {
             quota.set_entry("status.used", name, total(name).to_string());
@@ -92,12 +106,15 @@ fn unspecified(pod: &Value, hard: &Amounts) -> Vec<String> {
     if pod.has("spec.resources.requests") || pod.has("spec.resources.limits") {
         return Vec::new();
     }
-    let describe = |(name, path): &(&str, &str)| {
+    let mut found = Vec::new();
+    for (name, path) in REQUIRED_OF_CONTAINERS.iter().filter(|(name, _)| hard.contains_key(*name)) {
         let containers = pod.at("spec.containers").items().iter().chain(pod.at("spec.initContainers").items());
         let lacking: BTreeSet<&str> = containers.filter(|it| !it.has(path)).map(|it| it["name"].text()).collect();
-        (!lacking.is_empty()).then(|| format!("{name} for: {}", joined(lacking)))
-    };
-    REQUIRED_OF_CONTAINERS.iter().filter(|(name, _)| hard.contains_key(*name)).filter_map(describe).collect()
+        if !lacking.is_empty() {
+            found.push(format!("{name} for: {}", joined(lacking)));
+        }
+    }
+    found
 }
 
 /// The usage of all objects of one resource in a namespace.
@@ -123,11 +140,12 @@ pub fn consumers(quota: &Value) -> BTreeSet<&str> {
 
 /// The correct status. A name whose resource has no total keeps its usage, because another controller may count it.
 pub fn recount(quota: &Value, totals: &BTreeMap<String, Total>) -> Value {
-    let in_scope = |resource| {
-        let sums = totals.get::<str>(resource)?.0.iter().filter(|(scopes, _)| scopes.match_quota(quota));
-        Some((resource, sums.map(|(_, amounts)| amounts).collect()))
-    };
-    let counted: BTreeMap<&str, Vec<&Amounts>> = consumers(quota).into_iter().filter_map(in_scope).collect();
+    let mut counted: BTreeMap<&str, Vec<&Amounts>> = BTreeMap::new();
+    for resource in consumers(quota) {
+        let Some(total) = totals.get(resource) else { continue };
+        let in_scope = total.0.iter().filter(|(scopes, _)| scopes.match_quota(quota));
+        counted.insert(resource, in_scope.map(|(_, amounts)| amounts).collect());
+    }
     let (mut status, before) = (json!({}), parse(quota.at("status.used")));
     for (name, hard) in quota.at("spec.hard").entries() {
         status.set_entry("hard", name, hard.clone());

@@ -1,4 +1,4 @@
-//! Applies a LimitRange to a pod or a claim. An error is the reason for a 403.
+//! Applies a LimitRange to a pod or a claim.
 
 use serde_json::Value;
 use trireme_primitives::{pod_resources::Amounts, quantity::Quantity};
@@ -11,12 +11,28 @@ const CONTAINERS: [(&str, &str); 2] = [("spec.containers", "container"), ("spec.
 const AMOUNTS_LIMIT: usize = 200_000;
 const VIOLATIONS_LIMIT: usize = 100;
 
+/// Why a LimitRange refuses an object. The client gets the message with a 403.
+#[derive(Debug, thiserror::Error)]
+pub enum LimitRangeError {
+    #[error("the pod is too large with the defaults of its LimitRanges")]
+    PodTooLarge,
+    #[error("{}", list_violations(.0))]
+    Violations(Vec<String>),
+}
+
+fn list_violations(violations: &[String]) -> String {
+    match violations {
+        [one] => one.clone(),
+        several => format!("[{}]", several.join(", ")),
+    }
+}
+
 pub(super) fn as_float(amount: Quantity) -> f64 {
     amount.millis() as f64 / 1000.0
 }
 
 /// Gives each container the requests and limits that it lacks, and notes them in an annotation.
-pub fn set_defaults(range: &Value, pod: &mut Value) -> Result<(), String> {
+pub fn set_defaults(range: &Value, pod: &mut Value) -> Result<(), LimitRangeError> {
     let Some(item) = range.at("spec.limits").items().iter().find(|item| item["type"] == "Container") else { return Ok(()) };
     let mut notes = Vec::new();
     let mut amount_count = 0;
@@ -31,7 +47,7 @@ pub fn set_defaults(range: &Value, pod: &mut Value) -> Result<(), String> {
                 }
                 amount_count += container.at(side).entries().count();
                 if amount_count > AMOUNTS_LIMIT {
-                    return Err("the pod is too large with the defaults of its LimitRanges".to_owned());
+                    return Err(LimitRangeError::PodTooLarge);
                 }
                 if !missing.is_empty() {
                     let names: Vec<&str> = missing.iter().map(|(name, _)| name.as_str()).collect();
@@ -51,7 +67,7 @@ pub fn set_defaults(range: &Value, pod: &mut Value) -> Result<(), String> {
 }
 
 /// Checks the bounds of a pod or a claim.
-pub fn check(range: &Value, object: &Value) -> Result<(), String> {
+pub fn check(range: &Value, object: &Value) -> Result<(), LimitRangeError> {
     let items = range.at("spec.limits").items().iter();
     let all = items.flat_map(|item| subjects(item, object).into_iter().flat_map(move |subject| subject.violations(item)));
     let mut distinct = Vec::new();
@@ -60,11 +76,7 @@ pub fn check(range: &Value, object: &Value) -> Result<(), String> {
             distinct.push(violation);
         }
     }
-    match &distinct[..] {
-        [] => Ok(()),
-        [one] => Err(one.clone()),
-        several => Err(format!("[{}]", several.join(", "))),
-    }
+    if distinct.is_empty() { Ok(()) } else { Err(LimitRangeError::Violations(distinct)) }
 }
 
 /// A container, pod or claim.
@@ -111,7 +123,10 @@ impl Subject {
             let why = out_of_bounds([required, request(&name)], |amount| amount > max);
             found.extend(why.map(|why| format!("maximum {name} usage per {of_type} is {max}{why}")));
         }
-        for (name, ratio) in parse(&item["maxLimitRequestRatio"]).into_iter().filter(|_| self.limits.is_some()) {
+        if self.limits.is_none() {
+            return found;
+        }
+        for (name, ratio) in parse(&item["maxLimitRequestRatio"]) {
             let why = above_ratio([request(&name), limit(&name)], ratio);
             found.extend(why.map(|why| format!("{name} max limit to request ratio per {of_type} is {ratio}, but {why}")));
         }

@@ -26,6 +26,44 @@ impl Values {
     }
 }
 
+/// Why a text is not a schedule.
+#[derive(Debug, thiserror::Error)]
+pub enum ScheduleError {
+    #[error("cannot use TZ or CRON_TZ in schedule, use timeZone field instead")]
+    HasTimeZone,
+    #[error("failed to parse duration @every {0}: time: invalid duration {0:?}")]
+    InvalidDuration(String),
+    #[error("unrecognized descriptor: {0}")]
+    UnknownDescriptor(String),
+    #[error("expected exactly 5 fields, found {}: [{}]", .0.len(), .0.join(" "))]
+    FieldCount(Vec<String>),
+    #[error("{problem}: {range}")]
+    Range { problem: RangeProblem, range: String },
+    #[error("negative number ({number}) not allowed: {text}")]
+    Negative { number: i64, text: String },
+    #[error("failed to parse int from {0}: strconv.Atoi: parsing {0:?}: value out of range")]
+    NumberOutOfRange(String),
+    #[error("failed to parse int from {0}: strconv.Atoi: parsing {0:?}: invalid syntax")]
+    NotANumber(String),
+}
+
+/// What is wrong with a range such as `1-5/2`.
+#[derive(Debug, thiserror::Error)]
+pub enum RangeProblem {
+    #[error("too many hyphens")]
+    TooManyHyphens,
+    #[error("too many slashes")]
+    TooManySlashes,
+    #[error("step of range should be a positive number")]
+    ZeroStep,
+    #[error("beginning of range ({first}) below minimum ({lowest})")]
+    BelowMinimum { first: i64, lowest: i64 },
+    #[error("end of range ({last}) above maximum ({highest})")]
+    AboveMaximum { last: i64, highest: i64 },
+    #[error("beginning of range ({first}) beyond end of range ({last})")]
+    Reversed { first: i64, last: i64 },
+}
+
 /// One of the five fields of a schedule.
 struct Unit {
     lowest: i64,
@@ -67,32 +105,32 @@ pub fn is_time_zone(name: &str) -> Vec<String> {
 }
 
 pub fn is_schedule(schedule: &str) -> Vec<String> {
-    parse(schedule).err().into_iter().collect()
+    parse(schedule).err().iter().map(ToString::to_string).collect()
 }
 
 /// Reads a schedule, or says what is wrong with it.
-pub fn parse(schedule: &str) -> Result<Schedule, String> {
+pub fn parse(schedule: &str) -> Result<Schedule, ScheduleError> {
     if schedule.contains("TZ") {
-        return Err("cannot use TZ or CRON_TZ in schedule, use timeZone field instead".to_owned());
+        return Err(ScheduleError::HasTimeZone);
     }
     if schedule.starts_with('@') { parse_descriptor(schedule) } else { parse_fields(schedule) }
 }
 
-fn parse_descriptor(text: &str) -> Result<Schedule, String> {
+fn parse_descriptor(text: &str) -> Result<Schedule, ScheduleError> {
     if let Some(duration) = text.strip_prefix("@every ") {
-        let invalid = || format!("failed to parse duration {text}: time: invalid duration {duration:?}");
-        return Ok(Schedule::Every {
-            seconds: trireme_primitives::duration::parse(duration).ok_or_else(invalid)?.as_secs().max(1),
-        });
+        let Some(interval) = trireme_primitives::duration::parse(duration) else {
+            return Err(ScheduleError::InvalidDuration(duration.to_owned()));
+        };
+        return Ok(Schedule::Every { seconds: interval.as_secs().max(1) });
     }
     let known = DESCRIPTORS.iter().find(|(name, _)| *name == text);
-    parse_fields(known.ok_or_else(|| format!("unrecognized descriptor: {text}"))?.1)
+    parse_fields(known.ok_or_else(|| ScheduleError::UnknownDescriptor(text.to_owned()))?.1)
 }
 
-fn parse_fields(text: &str) -> Result<Schedule, String> {
+fn parse_fields(text: &str) -> Result<Schedule, ScheduleError> {
     let fields: Vec<&str> = text.split_whitespace().collect();
     if fields.len() != UNITS.len() {
-        return Err(format!("expected exactly 5 fields, found {}: [{}]", fields.len(), fields.join(" ")));
+        return Err(ScheduleError::FieldCount(fields.into_iter().map(str::to_owned).collect()));
     }
     let mut calendar = [Values::default(); 5];
     for ((field, unit), values) in fields.iter().zip(&UNITS).zip(&mut calendar) {
@@ -107,7 +145,7 @@ fn parse_fields(text: &str) -> Result<Schedule, String> {
 
 impl Unit {
     /// `*`, `5` or `1-5`, optionally with a step such as `/2`.
-    fn parse_range(&self, text: &str) -> Result<Values, String> {
+    fn parse_range(&self, text: &str) -> Result<Values, ScheduleError> {
         let Self { lowest, highest, .. } = *self;
         let (range, step) = text.split_once('/').map_or((text, None), |(range, step)| (range, Some(step)));
         let (first, last) = match range.splitn(3, '-').collect::<Vec<_>>()[..] {
@@ -115,36 +153,34 @@ impl Unit {
             [first] if step.is_some() => (self.value(first)?, highest),
             [only] => (self.value(only)?, self.value(only)?),
             [first, last] => (self.value(first)?, self.value(last)?),
-            _ => return Err(format!("too many hyphens: {text}")),
+            _ => return Err(ScheduleError::Range { problem: RangeProblem::TooManyHyphens, range: text.to_owned() }),
         };
-        let why = match step {
-            Some(step) if step.contains('/') => "too many slashes".to_owned(),
-            Some(step) if number(step)? == 0 => "step of range should be a positive number".to_owned(),
-            _ if first < lowest => format!("beginning of range ({first}) below minimum ({lowest})"),
-            _ if last > highest => format!("end of range ({last}) above maximum ({highest})"),
-            _ if first > last => format!("beginning of range ({first}) beyond end of range ({last})"),
+        let problem = match step {
+            Some(step) if step.contains('/') => RangeProblem::TooManySlashes,
+            Some(step) if number(step)? == 0 => RangeProblem::ZeroStep,
+            _ if first < lowest => RangeProblem::BelowMinimum { first, lowest },
+            _ if last > highest => RangeProblem::AboveMaximum { last, highest },
+            _ if first > last => RangeProblem::Reversed { first, last },
             _ => {
                 let step = step.map_or(Ok(1), number)?;
                 let bits = (first..=last).filter(|value| (value - first) % step == 0).map(|value| 1_u64 << value).sum();
                 return Ok(Values { bits, is_wildcard: step == 1 && range.starts_with(['*', '?']) });
             }
         };
-        Err(format!("{why}: {text}"))
+        Err(ScheduleError::Range { problem, range: text.to_owned() })
     }
 
-    fn value(&self, text: &str) -> Result<i64, String> {
+    fn value(&self, text: &str) -> Result<i64, ScheduleError> {
         let named = self.names.split_whitespace().zip(self.lowest..).find(|(name, _)| name.eq_ignore_ascii_case(text));
         named.map_or_else(|| number(text), |(_, value)| Ok(value))
     }
 }
 
-fn number(text: &str) -> Result<i64, String> {
+fn number(text: &str) -> Result<i64, ScheduleError> {
     match text.parse::<i64>() {
         Ok(number @ 0..) => Ok(number),
-        Ok(number) => Err(format!("negative number ({number}) not allowed: {text}")),
-        Err(error) => {
-            let why = if *error.kind() == IntErrorKind::PosOverflow { "value out of range" } else { "invalid syntax" };
-            Err(format!("failed to parse int from {text}: strconv.Atoi: parsing {text:?}: {why}"))
-        }
+        Ok(number) => Err(ScheduleError::Negative { number, text: text.to_owned() }),
+        Err(error) if *error.kind() == IntErrorKind::PosOverflow => Err(ScheduleError::NumberOutOfRange(text.to_owned())),
+        Err(_) => Err(ScheduleError::NotANumber(text.to_owned())),
     }
 }

@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 use trireme_primitives::{field::FieldError, field_paths::FieldPaths};
 use trireme_schema::{
     json::Json,
-    normalize::normalize,
+    normalize::{TypeError, normalize},
     parse::{NESTED_LIMIT, SIZE_LIMIT_BYTES},
     path::Path,
     types::{self, Type},
@@ -15,6 +15,25 @@ use trireme_schema::{
 use super::model::{IMPLICIT_FIELDS, Schema, whole_number};
 
 pub static OBJECT_META: LazyLock<Type> = LazyLock::new(|| types::named("meta.v1.ObjectMeta").expect("it is in the table"));
+
+/// Why a custom object cannot be decoded.
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidObject {
+    #[error("the defaults of the schema make the object too large")]
+    DefaultsTooLarge,
+    /// The object's own `apiVersion`, `kind` or `metadata` is malformed. Kubernetes reports this without a path.
+    #[error("{0}")]
+    RootField(String),
+    /// One of these fields is malformed in an embedded resource.
+    #[error("{0}")]
+    EmbeddedField(Box<FieldError>),
+}
+
+impl From<InvalidObject> for TypeError {
+    fn from(error: InvalidObject) -> Self {
+        Self(error.to_string())
+    }
+}
 
 /// Where an object comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -40,21 +59,20 @@ enum Unknown {
 struct Walk {
     origin: Origin,
     unknown: FieldPaths,
-    error: Option<String>,
+    error: Option<InvalidObject>,
     /// Defaults in the items of defaults grow exponentially. They may add as much as a request may contain.
     added_bytes: usize,
     added_nested: usize,
 }
 
 impl Schema {
-    /// Returns the paths of the unknown fields.
-    pub fn decode(&self, value: &mut Value, origin: Origin) -> Result<Vec<String>, String> {
+    /// Prunes and defaults `value` in one pass, and returns the paths of the unknown fields. The pass continues after an error, and
+    /// only the first error is kept. An object from the store or from another version never fails, so that it stays readable.
+    pub fn decode(&self, value: &mut Value, origin: Origin) -> Result<Vec<String>, InvalidObject> {
         let mut walk = Walk { origin, unknown: FieldPaths::default(), error: None, added_bytes: 0, added_nested: 0 };
         walk.value(self, value, Unknown::Prune, &Path::Root);
         match walk.error {
-            _ if origin == Origin::Request && !walk.has_room() => {
-                Err("the defaults of the schema make the object too large".into())
-            }
+            _ if origin == Origin::Request && !walk.has_room() => Err(InvalidObject::DefaultsTooLarge),
             Some(error) if matches!(origin, Origin::Request | Origin::Default) => Err(error),
             _ => {
                 let mut unknown = walk.unknown.into_vec();
@@ -86,8 +104,10 @@ impl Walk {
     }
 
     fn value(&mut self, schema: &Schema, value: &mut Value, unknown: Unknown, path: &Path) {
-        if let Some(default) =
-            schema.default.as_deref().filter(|_| value.is_null() && !schema.is_nullable && self.sets_defaults())
+        if let Some(default) = schema.default.as_deref()
+            && value.is_null()
+            && !schema.is_nullable
+            && self.sets_defaults()
         {
             self.count_added("", default);
             value.clone_from(default);
@@ -109,7 +129,10 @@ impl Walk {
 
     fn object(&mut self, schema: &Schema, object: &mut Map<String, Value>, unknown: Unknown, parent: &Path) {
         for (name, property) in schema.defaulted.iter().map(|position| &schema.properties[*position]) {
-            let Some(default) = property.default.as_deref().filter(|_| self.sets_defaults()) else { break };
+            if !self.sets_defaults() {
+                break;
+            }
+            let Some(default) = property.default.as_deref() else { break };
             if !object.contains_key(&**name) {
                 self.count_added(name, default);
                 object.insert(name.to_string(), default.clone());
@@ -140,7 +163,7 @@ impl Walk {
         });
     }
 
-    /// Returns whether to keep it.
+    /// Checks `apiVersion` or `kind`, and returns whether to keep the field.
     fn type_field(&mut self, value: &Value, path: &Path) -> bool {
         if !value.is_string() {
             self.fail(value, path, "must be a string");
@@ -148,7 +171,7 @@ impl Walk {
         value.is_string()
     }
 
-    /// Returns whether to keep it.
+    /// Normalizes `metadata`, drops its malformed fields, and returns whether to keep what remains.
     fn metadata(&mut self, metadata: &mut Value, path: &Path) -> bool {
         // Normalizing turns each of these into an object.
         let nulls = metadata["ownerReferences"].items().iter().filter(|owner| owner.is_null()).count();
@@ -173,8 +196,8 @@ impl Walk {
 
     fn fail(&mut self, value: &Value, path: &Path, why: &str) {
         self.error.get_or_insert_with(|| match path {
-            Path::Key(Path::Root, _) => why.to_owned(),
-            _ => FieldError::invalid(path.to_string(), value.clone(), why).to_string(),
+            Path::Key(Path::Root, _) => InvalidObject::RootField(why.to_owned()),
+            _ => InvalidObject::EmbeddedField(Box::new(FieldError::invalid(path.to_string(), value.clone(), why))),
         });
     }
 }

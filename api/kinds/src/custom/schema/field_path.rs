@@ -2,9 +2,20 @@
 
 use super::model::Schema;
 
+/// Why a path does not lead to a field of the schema.
+#[derive(Debug, thiserror::Error)]
+pub enum FieldPathError {
+    #[error("does not refer to a valid field")]
+    UnknownField,
+    #[error("unexpected end of JSON path")]
+    Truncated,
+    #[error("expected [ or . but got: {0}")]
+    MissingSeparator(String),
+}
+
 impl Schema {
     /// The path as errors show it, and the schema that it leads to.
-    pub fn resolve(&self, path: &str) -> Result<(String, &Self), String> {
+    pub fn resolve(&self, path: &str) -> Result<(String, &Self), FieldPathError> {
         let mut shown = String::new();
         let mut schema = self;
         let mut rest = path;
@@ -16,24 +27,24 @@ impl Schema {
                 None => format!("[{name}]"),
             };
             let any = schema.allows_other_keys.map(|_| Self::empty());
-            (schema, rest) = (schema.child(&name).or(any).ok_or("does not refer to a valid field")?, after);
+            (schema, rest) = (schema.child(&name).or(any).ok_or(FieldPathError::UnknownField)?, after);
         }
         Ok((shown, schema))
     }
 }
 
-/// Also returns the rest of the path.
-fn first_name(path: &str) -> Result<(String, &str), String> {
-    const TRUNCATED: &str = "unexpected end of JSON path";
+/// Splits a path into its first name and the remainder.
+fn first_name(path: &str) -> Result<(String, &str), FieldPathError> {
     if let Some(quoted) = path.strip_prefix("['") {
-        let (end, _) = quoted.match_indices("']").find(|(at, _)| !quoted[..*at].ends_with('\\')).ok_or(TRUNCATED)?;
+        let (end, _) =
+            quoted.match_indices("']").find(|(at, _)| !quoted[..*at].ends_with('\\')).ok_or(FieldPathError::Truncated)?;
         return Ok((quoted[..end].replace("\\'", "'").replace("\\\\", "\\"), &quoted[end + 2..]));
     }
     let text = path.strip_prefix('.').unwrap_or(path);
     let (name, rest) = text.split_at(text.find(['.', '[', ']']).unwrap_or(text.len()));
     match path {
-        "." => Err(TRUNCATED.to_owned()),
+        "." => Err(FieldPathError::Truncated),
         _ if path.starts_with('.') => Ok((name.to_owned(), rest)),
-        _ => Err(format!("expected [ or . but got: {name}")),
+        _ => Err(FieldPathError::MissingSeparator(name.to_owned())),
     }
 }

@@ -15,14 +15,36 @@ pub struct Rule {
     pub field_path: String,
     /// Whether a rule with `oldSelf` also runs without an old value.
     pub has_optional_old: bool,
-    programs: OnceLock<Result<Programs, String>>,
+    programs: OnceLock<Result<Programs, ConditionError>>,
 }
 
 pub struct Programs {
     pub condition: Program,
     /// Whether the condition uses `oldSelf`.
     pub is_transition: bool,
-    pub message: Option<Result<Program, String>>,
+    pub message: Option<Result<Program, MessageError>>,
+}
+
+/// Why the `rule` expression cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum ConditionError {
+    #[error("cel expression must evaluate to a bool")]
+    NotBool,
+    #[error("compilation failed: {0}")]
+    Invalid(CompileError),
+    #[error("program instantiation failed: {0}")]
+    Instantiation(CompileError),
+}
+
+/// Why the `messageExpression` cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum MessageError {
+    #[error("messageExpression must evaluate to a string")]
+    NotString,
+    #[error("messageExpression compilation failed: {0}")]
+    Invalid(CompileError),
+    #[error("messageExpression instantiation failed: {0}")]
+    Instantiation(CompileError),
 }
 
 impl Rule {
@@ -47,24 +69,32 @@ impl Rule {
     }
 
     /// Compiles the rule at the first call. The programs take `self` and `oldSelf`.
-    pub fn programs(&self, self_type: &Type) -> &Result<Programs, String> {
+    pub fn programs(&self, self_type: &Type) -> &Result<Programs, ConditionError> {
         self.programs.get_or_init(|| {
             let old_type = if self.has_optional_old { self_type.clone().optional() } else { self_type.clone() };
             let variables = [("self", self_type.clone()), ("oldSelf", old_type)];
-            let condition = match trireme_cel::compile(&self.source, &variables) {
-                Ok(program) if program.result_type() == ResultType::Bool => Ok(program),
-                Ok(_) => Err("cel expression must evaluate to a bool".to_owned()),
-                Err(CompileError::Invalid(why)) => Err(format!("compilation failed: {why}")),
-                Err(CompileError::Instantiation(why)) => Err(format!("program instantiation failed: {why}")),
-            }?;
+            let condition = compile_condition(&self.source, &variables)?;
             let message =
-                (!self.message_source.is_empty()).then(|| match trireme_cel::compile(&self.message_source, &variables) {
-                    Ok(program) if program.result_type() == ResultType::String => Ok(program),
-                    Ok(_) => Err("messageExpression must evaluate to a string".to_owned()),
-                    Err(CompileError::Invalid(why)) => Err(format!("messageExpression compilation failed: {why}")),
-                    Err(CompileError::Instantiation(why)) => Err(format!("messageExpression instantiation failed: {why}")),
-                });
+                if self.message_source.is_empty() { None } else { Some(compile_message(&self.message_source, &variables)) };
             Ok(Programs { is_transition: condition.uses("oldSelf"), condition, message })
         })
+    }
+}
+
+fn compile_condition(source: &str, variables: &[(&str, Type)]) -> Result<Program, ConditionError> {
+    match trireme_cel::compile(source, variables) {
+        Ok(program) if program.result_type() == ResultType::Bool => Ok(program),
+        Ok(_) => Err(ConditionError::NotBool),
+        Err(error @ CompileError::Invalid(_)) => Err(ConditionError::Invalid(error)),
+        Err(error @ CompileError::Instantiation(_)) => Err(ConditionError::Instantiation(error)),
+    }
+}
+
+fn compile_message(source: &str, variables: &[(&str, Type)]) -> Result<Program, MessageError> {
+    match trireme_cel::compile(source, variables) {
+        Ok(program) if program.result_type() == ResultType::String => Ok(program),
+        Ok(_) => Err(MessageError::NotString),
+        Err(error @ CompileError::Invalid(_)) => Err(MessageError::Invalid(error)),
+        Err(error @ CompileError::Instantiation(_)) => Err(MessageError::Instantiation(error)),
     }
 }

@@ -9,7 +9,7 @@ use trireme_kinds::{
 };
 use trireme_schema::{
     json::Json,
-    managed::overlay,
+    managed::{OverlayError, overlay},
     patch::{PatchError, json_patch},
 };
 
@@ -30,9 +30,8 @@ use crate::{http::decode_body::field_errors, objects::metadata};
 enum MutationError {
     #[error(transparent)]
     Expression(#[from] ExpressionError),
-    /// Holds the message of [`overlay`].
     #[error("error applying patch: {0}")]
-    ApplyConfiguration(String),
+    ApplyConfiguration(OverlayError),
     #[error("JSON Patch: {0}")]
     JsonPatch(PatchError),
 }

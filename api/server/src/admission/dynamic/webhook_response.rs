@@ -7,7 +7,7 @@ use serde_json::Value;
 use trireme_kinds::status::{Cause, Details, Reason, Status};
 use trireme_schema::{
     json::Json,
-    normalize::decode_base64,
+    normalize::{Base64Error, decode_base64},
     parse::{DecodeError, parse_json},
 };
 
@@ -81,9 +81,8 @@ pub enum InvalidReview {
 
 #[derive(Debug, thiserror::Error)]
 pub enum UndecodablePatch {
-    /// Holds the message of the decoder.
-    #[error("{0}")]
-    Base64(String),
+    #[error(transparent)]
+    Base64(#[from] Base64Error),
     #[error(transparent)]
     Json(#[from] DecodeError),
     #[error("a JSON patch must be a list of operations")]
@@ -137,7 +136,7 @@ fn verify(webhook: &Webhook, uid: &str, Review { api_version, kind, response }: 
 }
 
 fn read_patch(encoded: &str) -> Result<Value, UndecodablePatch> {
-    let text = decode_base64(encoded).map_err(|error| UndecodablePatch::Base64(error.to_string()))?;
+    let text = decode_base64(encoded)?;
     let patch = parse_json(&text)?.value;
     let is_patch = patch.is_null() || patch.as_array().is_some_and(|operations| operations.iter().all(Value::is_object));
     if is_patch { Ok(patch) } else { Err(UndecodablePatch::NotAList) }
