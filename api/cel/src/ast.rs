@@ -22,7 +22,7 @@ pub(crate) enum Node {
     Literal(Literal),
     /// The checker turns it into `Variable` or `TypeName`.
     Name(String),
-    /// The position among the declared variables, followed by those of the enclosing macros.
+    /// The position in a list of the declared variables, followed by the variables of the enclosing macros.
     Variable(usize),
     TypeName(&'static str),
     Select(Selection, String),
@@ -42,7 +42,7 @@ pub(crate) enum Node {
     Map,
     /// `?x` in a list or a map: left out if it has no value.
     IfPresent,
-    /// `Name{field: value}`, with operands like those of a map. Only patches have such types.
+    /// `Name{field: value}`, with the same operands as a map. Only patches have such types.
     Message(String),
     /// With the names of its variables. The operands are the range, perhaps a filter, and the body.
     Macro(Macro, Vec<String>),

@@ -105,7 +105,9 @@ impl Checker {
             if let Some(node) = variable.or_else(|| type_named(&name).map(|ty| Node::TypeName(ty.name()))) {
                 *expr = Expr::new(expr.at, node, Vec::new());
             }
-        } else if let Some(variable) = bound_variable(expr).filter(|_| self.dialect == Dialect::Devices) {
+        } else if self.dialect == Dialect::Devices
+            && let Some(variable) = bound_variable(expr)
+        {
             *expr.node = Node::Macro(Macro::Bind, vec![variable]);
             expr.operands.drain(..2);
         } else if let Node::Call { name, style: style @ CallStyle::Method, .. } = &mut *expr.node

@@ -122,7 +122,9 @@ struct ItemIndex<'a> {
 impl<'a> ItemIndex<'a> {
     fn new(list: &List<'a>, meter: &Meter) -> Evaluated<Self> {
         let mut index = ItemIndex { kind: list.kind(), items: Vec::new(), positions: HashMap::new() };
-        list.items(meter).try_for_each(|item| index.push(item?, meter))?;
+        for item in list.items(meter) {
+            index.push(item?, meter)?;
+        }
         Ok(index)
     }
 

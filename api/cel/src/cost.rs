@@ -1,6 +1,6 @@
 //! What a call costs in Kubernetes, given the sizes of its arguments. The estimate passes the largest possible sizes, the evaluator
-//! the real ones. The rules are those of cel-go's `checker/cost.go` and Kubernetes' `cel/library/cost.go`, including the odd ones:
-//! a higher estimate would refuse definitions that Kubernetes accepts.
+//! the real ones. The rules come from cel-go's `checker/cost.go` and Kubernetes' `cel/library/cost.go`, including the odd ones:
+//! a higher estimate would refuse CRDs that Kubernetes accepts.
 
 pub(crate) const NEW_LIST_COST: u64 = 10;
 pub(crate) const NEW_MAP_COST: u64 = 30;

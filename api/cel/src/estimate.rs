@@ -123,8 +123,9 @@ impl<'t> Estimator<'t> {
             Node::Variable(slot) => Estimate { cost: 1, ..self.scope[*slot] },
             Node::TypeName(_) => Estimate { origin: Origin::Declared(self.first_variable), ..costing(1) },
             Node::Select(Selection::Value, name) => {
-                // Kubernetes finds the size of `__namespace__`, but not that of `namespace`.
-                let origin = self.part(operands[0].origin, |of| Some(of.fields()?.get(name).filter(|_| !is_reserved(name))?.1));
+                // Kubernetes finds the size of `__namespace__`, but not the size of `namespace`.
+                let origin =
+                    self.part(operands[0].origin, |of| if is_reserved(name) { None } else { Some(of.fields()?.get(name)?.1) });
                 Estimate { origin, ..costing(matches!(expr.operands[0].ty, Ty::Map(_) | Ty::Object(_)).into()) }
             }
             Node::Select(Selection::Optional, _) => costing(1),

@@ -30,7 +30,8 @@ impl Junction {
         Junction { decisive, result: Ok(!decisive) }
     }
 
-    /// Returns whether the result is final.
+    /// Adds an operand, and returns whether the result is final. The first ordinary error is kept, because a later operand may
+    /// still decide the result. An exceeded cost limit ends the evaluation at once.
     fn add(&mut self, operand: Computed, meter: &Meter) -> Evaluated<bool> {
         match operand.and_then(|value| value.as_bool()) {
             Ok(value) if value == self.decisive => self.result = Ok(value),
@@ -85,9 +86,10 @@ impl<'a> Accumulator<'a> {
             Accumulator::Values(entries) => insert_new(entries, key, body?, meter)?,
             Accumulator::Entries(entries) => {
                 let Value::Map(added) = body? else { return Err(no_overload()) };
-                added
-                    .entries(meter)
-                    .try_for_each(|entry| entry.and_then(|(key, value)| insert_new(entries, key, value, meter)))?;
+                for entry in added.entries(meter) {
+                    let (key, value) = entry?;
+                    insert_new(entries, key, value, meter)?;
+                }
             }
         }
         Ok(false)
@@ -184,7 +186,8 @@ impl<'a> Evaluator<'_, 'a> {
 
     fn select(&mut self, selection: Selection, operand: &'a Expr, field: &'a str) -> Computed<'a> {
         if let Node::Variable(slot) = *operand.node
-            && let Some(Input::Computed(fields)) = self.scope.inputs.get(slot).filter(|_| slot < self.types.len())
+            && slot < self.types.len()
+            && let Some(Input::Computed(fields)) = self.scope.inputs.get(slot)
         {
             self.meter.cost(2)?;
             let found = self

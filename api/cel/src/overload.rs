@@ -63,7 +63,10 @@ fn bind(parameter: &Ty, argument: &Ty, bound: &mut [Ty; 2]) -> Option<()> {
         (_, []) => parameter.join(argument).map(drop),
         _ if argument.is_unknown() => Some(()),
         (_, parts) if parameter.name() == argument.name() => {
-            parts.iter().zip(argument.parts()).try_for_each(|(a, b)| bind(a, b, bound))
+            for (part, argument_part) in parts.iter().zip(argument.parts()) {
+                bind(part, argument_part, bound)?;
+            }
+            Some(())
         }
         _ => None,
     }
@@ -104,7 +107,9 @@ impl Overload {
             return None;
         }
         let mut bound = [Ty::Open, Ty::Open];
-        self.parameters.iter().zip(arguments).try_for_each(|(parameter, argument)| bind(parameter, argument, &mut bound))?;
+        for (parameter, argument) in self.parameters.iter().zip(arguments) {
+            bind(parameter, argument, &mut bound)?;
+        }
         Some(substitute(&self.result, &bound))
     }
 
@@ -123,13 +128,14 @@ impl Overload {
             Cost::Lookup | Cost::Compare | Cost::PassOverSecond(_) => meter.scan(bytes)?,
             _ => meter.work(bytes)?,
         }
-        let operand = |value: &Value| {
-            let integer = if let Value::Int(value) = value { Some(*value) } else { None };
-            Operand { size: value.size() as u64, integer, ..Operand::default() }
-        };
-        meter.cost(self.cost.at_run_time().of(arguments.iter().map(operand)).0)?;
+        meter.cost(self.cost.at_run_time().of(arguments.iter().map(run_time_operand)).0)?;
         (self.implementation)(&Call { name: &self.name, arguments, meter })
     }
+}
+
+fn run_time_operand(value: &Value) -> Operand {
+    let integer = if let Value::Int(value) = value { Some(*value) } else { None };
+    Operand { size: value.size() as u64, integer, ..Operand::default() }
 }
 
 /// What an implementation gets. There are as many arguments as the signature says.

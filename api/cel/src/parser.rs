@@ -88,7 +88,7 @@ impl<'s> Parser<'s> {
 
     /// Takes `symbol` if it is next, and returns its offset.
     fn eat(&mut self, symbol: &str) -> Option<usize> {
-        (self.peek(0).text == symbol).then(|| self.advance().at)
+        if self.peek(0).text == symbol { Some(self.advance().at) } else { None }
     }
 
     fn expect(&mut self, symbol: &str) -> Result<usize, Issue> {

@@ -30,7 +30,7 @@ pub enum Input<'a> {
 #[derive(Debug)]
 pub struct ComputedField {
     pub name: String,
-    /// Or why it does not compile.
+    /// The program, or the message that says why it does not compile.
     pub program: Result<Program, String>,
 }
 
@@ -51,7 +51,7 @@ impl<'a> Scope<'a> {
         Scope { inputs, computed: RefCell::default(), budget: Cell::new(0), height: Cell::new(0) }
     }
 
-    /// Runs `evaluate`, and takes its cost and that of the fields that it computes off `budget`.
+    /// Runs `evaluate`, and subtracts its cost from `budget`, together with the cost of the fields that it computes.
     pub(crate) fn metered<T>(&self, budget: &mut u64, evaluate: impl FnOnce(&Meter) -> Evaluated<T>) -> Evaluated<T> {
         let meter = Meter::new(*budget);
         self.budget.set(*budget);
@@ -61,7 +61,8 @@ impl<'a> Scope<'a> {
         left.map_or(Err(EvalError::BudgetExhausted), |_| result)
     }
 
-    /// `None` if there is no such field.
+    /// Evaluates a field when it is first read, and remembers the result, even an error.
+    /// Returns `None` if there is no such field.
     pub(crate) fn computed_field(
         &self,
         fields: &'a [ComputedField],

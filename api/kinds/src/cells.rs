@@ -107,9 +107,6 @@ pub fn since(time: &Value, now: Timestamp) -> String {
 /// A duration in its one or two largest units (`k8s.io/apimachinery/pkg/util/duration`).
 pub fn human_duration(milliseconds: i64) -> String {
     let seconds = milliseconds / 1000;
-    let two = |big: i64, big_unit: &str, small: i64, small_unit: &str| {
-        if small == 0 { format!("{big}{big_unit}") } else { format!("{big}{big_unit}{small}{small_unit}") }
-    };
     if seconds < -1 {
         return "<invalid>".to_owned();
     }
@@ -121,15 +118,20 @@ pub fn human_duration(milliseconds: i64) -> String {
     let days = seconds / 86400;
     match () {
         () if seconds < 120 => format!("{seconds}s"),
-        () if minutes < 10 => two(minutes, "m", seconds % 60, "s"),
+        () if minutes < 10 => two_units(minutes, "m", seconds % 60, "s"),
         () if minutes < 180 => format!("{minutes}m"),
-        () if hours < 8 => two(hours, "h", minutes % 60, "m"),
+        () if hours < 8 => two_units(hours, "h", minutes % 60, "m"),
         () if hours < 48 => format!("{hours}h"),
-        () if days < 8 => two(days, "d", hours % 24, "h"),
+        () if days < 8 => two_units(days, "d", hours % 24, "h"),
         () if days < 730 => format!("{days}d"),
-        () if days < 365 * 8 => two(days / 365, "y", days % 365, "d"),
+        () if days < 365 * 8 => two_units(days / 365, "y", days % 365, "d"),
         () => format!("{}y", days / 365),
     }
+}
+
+/// `3h20m`, or `3h` if the smaller amount is zero.
+fn two_units(big: i64, big_unit: &str, small: i64, small_unit: &str) -> String {
+    if small == 0 { format!("{big}{big_unit}") } else { format!("{big}{big_unit}{small}{small_unit}") }
 }
 
 /// The condition of this type in the status of an object, or null.

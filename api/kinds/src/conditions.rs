@@ -9,7 +9,11 @@ pub fn set_condition(object: &mut Value, name: &str, [status, reason, message]: 
     let new =
         json!({ "type": name, "status": status, "reason": reason, "message": message, "lastTransitionTime": time_text(now) });
     match object.items_mut("status.conditions").iter_mut().find(|condition| condition["type"] == name) {
-        Some(old) if old["status"] == status => ["reason", "message"].iter().for_each(|field| old.copy_from(&new, field)),
+        Some(old) if old["status"] == status => {
+            for field in ["reason", "message"].iter() {
+                old.copy_from(&new, field);
+            }
+        }
         Some(old) => *old = new,
         None => object.push("status.conditions", new),
     }

@@ -17,7 +17,7 @@ pub const ORPHAN: &str = "orphan";
 pub const FOREGROUND: &str = "foregroundDeletion";
 /// The finalizer that the namespace controller removes from an empty namespace.
 pub const KUBERNETES: &str = "kubernetes";
-/// The built-in groups whose finalizers need no domain, like those of custom kinds and events.
+/// The built-in groups whose finalizers need no domain, as is the case for custom kinds and events.
 const FREE_FINALIZER_GROUPS: &[&str] = &[
     "admissionregistration.k8s.io",
     "apiextensions.k8s.io",

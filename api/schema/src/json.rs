@@ -9,7 +9,7 @@ pub trait Json {
     fn at(&self, path: &str) -> &Value;
     /// The value at a path, unless it is missing or null.
     fn at_mut(&mut self, path: &str) -> Option<&mut Value>;
-    /// The place at a path. Creates the objects on the way, and null at the end.
+    /// The value at a path, for writing. Creates the objects on the way, and null at the end.
     fn place(&mut self, path: &str) -> &mut Value;
     /// Removes the value at a path, and returns it.
     fn remove_at(&mut self, path: &str) -> Option<Value>;

@@ -236,12 +236,15 @@ fn parse_unusual_time(text: &str) -> Option<Timestamp> {
 
 /// Go also reads bytes from a list of numbers, which is how serde writes a `Vec<u8>`.
 fn bytes_of_list(items: &[Value]) -> Result<Vec<u8>, TypeError> {
-    let byte = |item: &Value| match item {
+    let bytes = items.iter().map(byte_of_item).collect::<Option<_>>();
+    bytes.ok_or_else(|| TypeError("json: cannot unmarshal an item of the array into Go value of type uint8".to_owned()))
+}
+
+fn byte_of_item(item: &Value) -> Option<u8> {
+    match item {
         Value::Null => Some(0),
         _ => u8::try_from(item.as_u64()?).ok(),
-    };
-    let bytes = items.iter().map(byte).collect::<Option<_>>();
-    bytes.ok_or_else(|| TypeError("json: cannot unmarshal an item of the array into Go value of type uint8".to_owned()))
+    }
 }
 
 /// Decodes base64 as Go does: line breaks and unused bits are ignored.
@@ -274,10 +277,9 @@ fn mismatch(expected: &Type, value: &Value, path: &Path) -> TypeError {
 }
 
 fn go_name(value_type: &Type) -> String {
-    let with_version = |name: &str| name.rmatch_indices('.').nth(1).map_or(name, |(dot, _)| &name[dot + 1..]).to_owned();
     match value_type {
-        Type::Struct(definition) => with_version(&definition.name),
-        Type::Scalar(Scalar::Enum(definition)) => with_version(&definition.name),
+        Type::Struct(definition) => name_with_version(&definition.name),
+        Type::Scalar(Scalar::Enum(definition)) => name_with_version(&definition.name),
         Type::List(list) => format!("[]{}", go_name(&list.item)),
         Type::Map(map) => format!("map[string]{}", go_name(&map.value)),
         Type::Scalar(Scalar::String | Scalar::Time | Scalar::MicroTime) => "string".to_owned(),
@@ -289,6 +291,11 @@ fn go_name(value_type: &Type) -> String {
         Type::Scalar(Scalar::Quantity) => "resource.Quantity".to_owned(),
         Type::Any => "interface {}".to_owned(),
     }
+}
+
+/// `v1.Pod` for `core.v1.Pod`.
+fn name_with_version(name: &str) -> String {
+    name.rmatch_indices('.').nth(1).map_or(name, |(dot, _)| &name[dot + 1..]).to_owned()
 }
 
 #[cfg(test)]

@@ -75,20 +75,22 @@ impl From<yaml::Error> for DecodeError {
     }
 }
 
-/// Parses one JSON value. Other data after it is an error.
+/// Parses one JSON value. Other data after it is an error. Invalid Unicode is repaired only after a first attempt has failed, so
+/// that valid input is read once.
 pub fn parse_json(bytes: &[u8]) -> Result<Parsed, DecodeError> {
     if bytes.len() > SIZE_LIMIT_BYTES {
         return Err(DecodeError::TooLarge);
     }
-    let parse = |bytes: &[u8]| {
-        let state = ParserState::default();
-        let value = state.json(bytes, 0);
-        state.finish(value)
-    };
-    parse(bytes).or_else(|error| match unicode::repair(bytes) {
-        Cow::Owned(repaired) => parse(&repaired),
+    parse_json_as_is(bytes).or_else(|error| match unicode::repair(bytes) {
+        Cow::Owned(repaired) => parse_json_as_is(&repaired),
         Cow::Borrowed(_) => Err(error),
     })
+}
+
+fn parse_json_as_is(bytes: &[u8]) -> Result<Parsed, DecodeError> {
+    let state = ParserState::default();
+    let value = state.json(bytes, 0);
+    state.finish(value)
 }
 
 /// Parses the body of an apply request. It is YAML by its media type, but most clients send JSON, which has a much faster parser.
@@ -135,14 +137,13 @@ pub fn document_to_json(document: &Node) -> Result<Value, DecodeError> {
 }
 
 fn to_json(node: &Node, repeated_keys: &mut Vec<String>) -> Result<Value, DecodeError> {
-    let unsupported = |line: u32, what: &str| DecodeError::Yaml(format!("yaml: line {line}: JSON cannot hold this {what}"));
     match &node.content {
-        Content::Scalar(scalar) => scalar.to_json().ok_or_else(|| unsupported(node.line, "number")),
+        Content::Scalar(scalar) => scalar.to_json().ok_or_else(|| unsupported_in_json(node.line, "number")),
         Content::List(items) => items.iter().map(|item| to_json(item, repeated_keys)).collect(),
         Content::Map(entries) => {
             let mut object = Map::new();
             for entry in entries.iter() {
-                let key = entry.key.to_json_key().ok_or_else(|| unsupported(entry.line, "key"))?;
+                let key = entry.key.to_json_key().ok_or_else(|| unsupported_in_json(entry.line, "key"))?;
                 let value = to_json(&entry.value, repeated_keys)?;
                 if repeated_keys.len() < PATHS_LIMIT && object.contains_key(&key) {
                     let shown = shortened(&key, SHOWN_KEY_LIMIT_BYTES);
@@ -153,6 +154,10 @@ fn to_json(node: &Node, repeated_keys: &mut Vec<String>) -> Result<Value, Decode
             Ok(Value::Object(object))
         }
     }
+}
+
+fn unsupported_in_json(line: u32, what: &str) -> DecodeError {
+    DecodeError::Yaml(format!("yaml: line {line}: JSON cannot hold this {what}"))
 }
 
 /// Whether a value that was not parsed from a single body has more lists and maps than [`NESTED_LIMIT`].

@@ -1,4 +1,4 @@
-//! Decodes JSON as Go's `encoding/json` does, for the formats that only programs in Go read: those of images, registries and Docker.
+//! Decodes JSON as Go's `encoding/json` does, for the formats that only Go programs read: images, registries and Docker.
 //!
 //! The name of a field matches in any case, the last of a repeated field counts, and `null` is the zero value of any type. Kubernetes'
 //! own API has another decoder, for which case matters.

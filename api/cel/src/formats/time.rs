@@ -40,7 +40,7 @@ fn has_layout(text: &str, layout: &str) -> bool {
 }
 
 pub(crate) fn parse_date(text: &str) -> Option<Date> {
-    has_layout(text, "0000-00-00").then(|| text.parse().ok())?
+    if has_layout(text, "0000-00-00") { text.parse().ok() } else { None }
 }
 
 /// Reads `+hh:mm` or `-hh:mm` as minutes.
@@ -62,7 +62,8 @@ impl Time {
         let offset_minutes = match zone {
             _ if fraction.is_empty() => return None,
             "Z" => 0,
-            _ => parse_offset(zone).filter(|_| has_layout(zone, "+00:00") || has_layout(zone, "-00:00"))?,
+            _ if has_layout(zone, "+00:00") || has_layout(zone, "-00:00") => parse_offset(zone)?,
+            _ => return None,
         };
         let shift = fraction_of(fraction, SECOND) - i64::from(offset_minutes) * MINUTE;
         Time { utc: local.parse().ok()?, offset_minutes }.plus(SignedDuration::from_nanos(shift))

@@ -107,9 +107,6 @@ fn parse_parts(text: &str, bare_authority: Option<&str>) -> Result<Url, UrlProbl
         _ if text.starts_with(':') => return Err(UrlProblem::MissingScheme),
         _ => {}
     }
-    let is_scheme = |name: &str| {
-        name.starts_with(char::is_alphabetic) && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"+-.".contains(&b))
-    };
     let (scheme, rest) = text.split_once(':').filter(|(name, _)| is_scheme(name)).unwrap_or(("", text));
     let (mut path, query) = rest.split_once('?').unwrap_or((rest, ""));
     let mut url = Url { scheme: scheme.to_ascii_lowercase(), query: query.to_owned(), ..Url::default() };
@@ -128,6 +125,10 @@ fn parse_parts(text: &str, bare_authority: Option<&str>) -> Result<Url, UrlProbl
         (url.host, path) = (parse_host(&url.scheme, authority)?, rest);
     }
     unescape(path).map(|_| Url { path: path.to_owned(), ..url })
+}
+
+fn is_scheme(name: &str) -> bool {
+    name.starts_with(char::is_alphabetic) && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"+-.".contains(&b))
 }
 
 impl UrlError {
@@ -160,8 +161,7 @@ impl Url {
         if self.path.bytes().all(|b| is_unreserved_or(b, "!$&'()*+,;=:@[]%/")) {
             return self.path.clone();
         }
-        let escape = |b| if is_unreserved_or(b, "$&+,/:;=@") { char::from(b).to_string() } else { format!("%{b:02X}") };
-        unescape(&self.path).unwrap_or_default().into_iter().map(escape).collect()
+        unescape(&self.path).unwrap_or_default().into_iter().map(escape_path_byte).collect()
     }
 
     /// Leaves out malformed pairs.
@@ -172,4 +172,8 @@ impl Url {
             Some((unescape_text(key).ok()?, unescape_text(value).ok()?))
         })
     }
+}
+
+fn escape_path_byte(b: u8) -> String {
+    if is_unreserved_or(b, "$&+,/:;=@") { char::from(b).to_string() } else { format!("%{b:02X}") }
 }

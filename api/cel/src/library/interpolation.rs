@@ -107,9 +107,6 @@ impl Clause {
     fn apply(&self, value: &Value, meter: &Meter) -> Evaluated<String> {
         self.check(value.type_name()).map_err(failed)?;
         meter.work(ITEM_WORK + value.text_bytes())?;
-        let hex = |bytes: &[u8]| {
-            bytes.iter().flat_map(|b| [b >> 4, b & 15]).filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
-        };
         let number = value.as_whole_number().unwrap_or(0);
         let sign = if number < 0 { "-" } else { "" };
         let magnitude = number.unsigned_abs();
@@ -138,18 +135,27 @@ impl Clause {
             None => value.to_string().replace("inf", "∞"),
             // cel-go takes the precision of `%e` for a width.
             Some((mantissa, exponent)) if self.verb == 'e' => {
-                let raise = |digit: char| "⁰¹²³⁴⁵⁶⁷⁸⁹".chars().nth(digit.to_digit(10)? as usize);
-                let digits: String = format!("{:02}", exponent.abs()).chars().filter_map(raise).collect();
+                let digits: String = format!("{:02}", exponent.abs()).chars().filter_map(superscript).collect();
                 format!("{:>precision$}", format!("{mantissa}×10{}{digits}", if exponent < 0 { "⁻" } else { "" }))
             }
             Some(_) => {
                 let mut text = format!("{value:.precision$}");
                 let digits = usize::from(text.starts_with('-')) + 1..=text.find('.').unwrap_or(text.len());
-                digits.rev().step_by(3).skip(1).for_each(|position| text.insert(position, ','));
+                for position in digits.rev().step_by(3).skip(1) {
+                    text.insert(position, ',');
+                }
                 text
             }
         }
     }
+}
+
+fn superscript(digit: char) -> Option<char> {
+    "⁰¹²³⁴⁵⁶⁷⁸⁹".chars().nth(digit.to_digit(10)? as usize)
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().flat_map(|b| [b >> 4, b & 15]).filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
 }
 
 /// A value as it appears in a list or a map.

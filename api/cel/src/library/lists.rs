@@ -98,10 +98,16 @@ fn slice<'a>(call: &Call<'_, 'a>) -> Evaluated<Value<'a>> {
 
 fn flatten<'a>(call: &Call<'_, 'a>) -> Evaluated<Value<'a>> {
     fn collect<'a>(list: &List<'a>, levels: u64, flat: &mut Vec<Value<'a>>, meter: &Meter) -> Evaluated<()> {
-        list.items(meter).try_for_each(|item| match item? {
-            Value::List(inner) if levels > 0 => collect(&inner, levels - 1, flat, meter),
-            item => meter.work(ITEM_WORK).map(|()| flat.push(item)),
-        })
+        for item in list.items(meter) {
+            match item? {
+                Value::List(inner) if levels > 0 => collect(&inner, levels - 1, flat, meter)?,
+                item => {
+                    meter.work(ITEM_WORK)?;
+                    flat.push(item);
+                }
+            }
+        }
+        Ok(())
     }
     let levels = call.int(1).unwrap_or(1).try_into().map_err(|_| failed("level must be non-negative"))?;
     let mut flat = Vec::new();
@@ -136,8 +142,8 @@ pub(crate) fn sort_by_keys<'a>(list: &List<'a>, keys: &[Value], meter: &Meter) -
     let mut sorted: Vec<usize> = Vec::new();
     for (index, key) in keys.iter().enumerate() {
         // NaN stays where it is. If the meter has run out, building the result reports that.
-        let place = sorted.partition_point(|earlier| order(&keys[*earlier], key, meter) != Ok(Ordering::Greater));
-        sorted.insert(place, index);
+        let position = sorted.partition_point(|earlier| order(&keys[*earlier], key, meter) != Ok(Ordering::Greater));
+        sorted.insert(position, index);
     }
     Value::list(sorted.into_iter().map(|index| list.item(index, meter)), meter)
 }

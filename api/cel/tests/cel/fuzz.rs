@@ -53,6 +53,10 @@ proptest! {
     /// "Too large" is what a small pattern gets if its rewritten form is malformed.
     #[test]
     fn patterns_are_rewritten_correctly(pattern in r"([\[\](){}|*+?^$.,:&~\\aé12-]|\\[dWbQEx]|\(\?[is-]?|\{1\}){0,8}") {
-        prop_assert!(match check_pattern(&pattern) { Ok(()) => matches_pattern(&pattern, "", |_| true).is_some(), Err(error) => error.problem != trireme_cel::PatternProblem::TooLarge }, "{}", pattern);
+        let is_consistent = match check_pattern(&pattern) {
+            Ok(()) => matches_pattern(&pattern, "", |_| true).is_some(),
+            Err(error) => error.problem != trireme_cel::PatternProblem::TooLarge,
+        };
+        prop_assert!(is_consistent, "{}", pattern);
     }
 }

@@ -1,4 +1,4 @@
-//! Results, errors and cost estimates agree with those of a real API server.
+//! Results, errors and cost estimates agree with a real API server.
 
 use trireme_cel::Output;
 

@@ -154,24 +154,31 @@ impl Behaviour for Custom {
 }
 
 fn validate_scale(scale: &ScalePaths, object: &Field, part: Part) {
-    let report = |path: &str, value: Value, why: &str| object.report(|_| FieldError::invalid(format!(".{path}"), value, why));
-    let wrong_type = |path: &str, zero: Value, expected: &str| {
-        let value = object.value().at(path);
-        let found = format!("{} is of the type {}", go_text(value), go_type(value));
-        report(path, zero, &format!(".{path} accessor error: {found}, expected {expected}"));
-    };
-    let replicas = (part != Part::Status).then_some(&scale.spec_replicas).into_iter().chain([&scale.status_replicas]);
-    for path in replicas.filter(|path| object.has(path)) {
+    let both = [&scale.spec_replicas, &scale.status_replicas];
+    let replicas = if part == Part::Status { &both[1..] } else { &both[..] };
+    for path in replicas.iter().filter(|path| object.has(path)) {
         match object.at(path).as_i64() {
-            None => wrong_type(path, 0.into(), "int64"),
-            Some(count @ ..0) => report(path, count.into(), "should be a non-negative integer"),
-            Some(count @ 2_147_483_648..) => report(path, count.into(), "should be less than or equal to 2147483647"),
+            None => report_wrong_type(object, path, 0.into(), "int64"),
+            Some(count @ ..0) => report_scale(object, path, count.into(), "should be a non-negative integer"),
+            Some(count @ 2_147_483_648..) => {
+                report_scale(object, path, count.into(), "should be less than or equal to 2147483647")
+            }
             Some(_) => {}
         }
     }
     if let Some(path) = scale.selector.as_ref().filter(|path| object.has(path) && !object.at(path).is_string()) {
-        wrong_type(path, "".into(), "string");
+        report_wrong_type(object, path, "".into(), "string");
     }
+}
+
+fn report_wrong_type(object: &Field, path: &str, zero: Value, expected: &str) {
+    let value = object.value().at(path);
+    let found = format!("{} is of the type {}", go_text(value), go_type(value));
+    report_scale(object, path, zero, &format!(".{path} accessor error: {found}, expected {expected}"));
+}
+
+fn report_scale(object: &Field, path: &str, value: Value, why: &str) {
+    object.report(|_| FieldError::invalid(format!(".{path}"), value, why))
 }
 
 fn warn_of_finalizers(new: &Field, old: &Value) {

@@ -56,7 +56,7 @@ impl JsonPath {
         }
     }
 
-    /// `None` also if the path does not fit the object, such as an index beyond the end of a list.
+    /// The result is `None` as well if the path does not fit the object, such as an index beyond the end of a list.
     pub fn first<'a>(&'a self, object: &'a Value) -> Option<&'a Value> {
         self.all(object, &mut 0)?.first().copied()
     }
@@ -159,7 +159,9 @@ impl JsonPathSegment {
                         (Some(left), Some(comparison)) => comparison.holds(left, item, visits)?,
                         (left, _) => left.is_some(),
                     };
-                    found.extend(is_kept.then_some(item));
+                    if is_kept {
+                        found.push(item);
+                    }
                 }
             }
         }

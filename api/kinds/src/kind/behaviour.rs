@@ -83,7 +83,9 @@ impl Rules {
                 && let Some(Value::Object(amounts)) = value.get_mut(field.name.as_ref())
                 && field.words.0.contains("ResourceName,Quantity>")
             {
-                amounts.values_mut().for_each(round_up_to_millis);
+                for amount in amounts.values_mut() {
+                    round_up_to_millis(amount);
+                }
             }
         }
         if let StructRef::BuiltIn(index) = definition
@@ -135,7 +137,7 @@ impl Rules {
         }
         gated_fields::drop_disabled(&self.main_type, new, Some(old), context.gates);
         (self.kind.prepare_update)(new, old, context);
-        let counted = self.kind.generation.filter(|_| context.part != Part::Status).unwrap_or_default();
+        let counted = if context.part == Part::Status { &[] } else { self.kind.generation.unwrap_or_default() };
         if counted.iter().any(|path| new.at(path) != old.at(path)) {
             new.set("metadata.generation", old.at("metadata.generation").int().saturating_add(1));
         }

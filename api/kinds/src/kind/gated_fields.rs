@@ -35,8 +35,16 @@ fn find_disabled(value_type: &Type, value: &Value, gates: &FeatureGates, found: 
                 find_disabled(&field.value_type, child, gates, found);
             }
         }
-        Type::List(list) => value.items().iter().for_each(|item| find_disabled(&list.item, item, gates, found)),
-        Type::Map(map) => value.entries().for_each(|(_, entry)| find_disabled(&map.value, entry, gates, found)),
+        Type::List(list) => {
+            for item in value.items().iter() {
+                find_disabled(&list.item, item, gates, found);
+            }
+        }
+        Type::Map(map) => {
+            for (_, entry) in value.entries() {
+                find_disabled(&map.value, entry, gates, found);
+            }
+        }
         Type::Scalar(_) | Type::Any => {}
     }
 }

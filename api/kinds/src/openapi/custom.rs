@@ -45,7 +45,11 @@ fn convert(schema: &mut Value, dialect: Dialect, standard_fields: &Value) {
     }
     for (keyword, inner) in schema.as_object_mut().into_iter().flatten() {
         match (keyword.as_str(), inner) {
-            ("properties", Value::Object(all)) => all.values_mut().for_each(|inner| convert(inner, dialect, standard_fields)),
+            ("properties", Value::Object(all)) => {
+                for inner in all.values_mut() {
+                    convert(inner, dialect, standard_fields);
+                }
+            }
             ("items" | "additionalProperties", inner) => convert(inner, dialect, standard_fields),
             _ => {}
         }

@@ -6,7 +6,7 @@ use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::Value;
 
-/// A type that paths refer to. Generating its schema also generates those of the types in it.
+/// A type that paths refer to. Generating its schema also generates the schemas of the types in it.
 struct Root {
     name: fn() -> Cow<'static, str>,
     generate: fn(&mut SchemaGenerator) -> Schema,

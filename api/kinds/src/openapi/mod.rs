@@ -99,7 +99,9 @@ pub fn document(sections: &[Section], foreign: impl Iterator<Item = Value>, form
         }
     }
     for document in foreign {
-        document["paths"].entries().for_each(|(path, item)| put_path(&mut paths, path, item));
+        for (path, item) in document["paths"].entries() {
+            put_path(&mut paths, path, item);
+        }
         for (name, definition) in document["definitions"].entries().filter(|(name, _)| defined.insert((*name).clone())) {
             put_definition(&mut definitions, name, definition);
         }

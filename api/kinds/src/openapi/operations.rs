@@ -53,7 +53,8 @@ pub fn of_discovery(path: &str) -> Operation<'static> {
         }
         _ => ("CodeVersion".to_owned(), "version".to_owned(), Some(Model::VersionInfo)),
     };
-    let (path, description) = (format!("/{path}/"), format!("get the description of /{path}"));
+    let description = format!("get the description of /{path}");
+    let path = format!("/{path}/");
     Operation { path, method: "get", id: format!("get{id}"), tag, description, response, ..Operation::default() }
 }
 

@@ -63,7 +63,11 @@ const SCHEMA: Message = &[
     ("maxProperties", 17, plain),
     ("minProperties", 18, plain),
     ("required", 19, plain),
-    ("enum", 20, |out, number, values| values.items().iter().for_each(|value| any(out, number, value))),
+    ("enum", 20, |out, number, values| {
+        for value in values.items().iter() {
+            any(out, number, value);
+        }
+    }),
     ("additionalProperties", 21, schema_or_flag),
     ("type", 22, |out, number, name| put_message(out, number, |out| plain(out, 1, name))),
     ("items", 23, schema_or_flag),
@@ -90,7 +94,7 @@ pub fn document(info: &Value, paths: &[u8], definitions: &[u8]) -> Vec<u8> {
     out
 }
 
-/// `numbers` are those of the messages around the fields, the outermost first. gnostic wraps each choice in a message.
+/// `numbers` are the field numbers of the enclosing messages, the outermost first. gnostic wraps each choice in a message.
 fn message(out: &mut Vec<u8>, numbers: &[u32], object: &Value, fields: Message) {
     if let [outer, inner @ ..] = numbers {
         return put_message(out, *outer, |out| message(out, inner, object, fields));
@@ -106,7 +110,11 @@ fn message(out: &mut Vec<u8>, numbers: &[u32], object: &Value, fields: Message) 
 }
 
 fn map(out: &mut Vec<u8>, number: u32, object: &Value, put: Put) {
-    put_message(out, number, |out| object.entries().for_each(|(name, value)| entry(out, 1, name, value, put)));
+    put_message(out, number, |out| {
+        for (name, value) in object.entries() {
+            entry(out, 1, name, value, put);
+        }
+    });
 }
 
 fn entry(out: &mut Vec<u8>, number: u32, name: &str, value: &Value, put: Put) {
@@ -121,7 +129,11 @@ fn plain(out: &mut Vec<u8>, number: u32, value: &Value) {
         Value::String(text) => put_bytes(out, number, text.as_bytes()),
         Value::Bool(flag) => put_integer(out, number, i64::from(*flag)),
         Value::Number(_) => put_integer(out, number, value.int()),
-        _ => value.items().iter().for_each(|item| plain(out, number, item)),
+        _ => {
+            for item in value.items().iter() {
+                plain(out, number, item);
+            }
+        }
     }
 }
 

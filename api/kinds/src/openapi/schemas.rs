@@ -219,7 +219,9 @@ impl<'a> Schemas<'a> {
     fn property(&mut self, field: &Field) -> Value {
         let mut schema = self.value(&field.value_type, field.words);
         self.add_extensions(&mut schema, field.words);
-        if let Some(default) = published_default(field).filter(|_| self.dialect == Dialect::V3) {
+        if let Some(default) = published_default(field)
+            && self.dialect == Dialect::V3
+        {
             self.dialect.annotate(&mut schema, "default", default);
         }
         schema

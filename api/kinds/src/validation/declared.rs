@@ -12,7 +12,7 @@ use trireme_schema::{
 use super::Field;
 
 impl Field<'_> {
-    /// Checks a struct of the table, such as `scheduling.k8s.io.v1alpha2.Workload`. Fields that equal those of `old` pass.
+    /// Checks a struct of the table, such as `scheduling.k8s.io.v1alpha2.Workload`. Fields that are the same in `old` pass.
     pub fn declared_rules(&self, struct_name: &str, old: Option<&Value>) {
         validate_value(self, &types::named(struct_name).expect("a struct of the table"), old);
     }
@@ -35,7 +35,11 @@ fn validate_value(value: &Field, value_type: &Type, old: Option<&Value>) {
                 }
             }
         }
-        Type::List(list) => value.each().for_each(|item| validate_value(&item, &list.item, None)),
+        Type::List(list) => {
+            for item in value.each() {
+                validate_value(&item, &list.item, None);
+            }
+        }
         Type::Scalar(Scalar::Enum(known)) if !known.values.is_empty() => value.one_of(&known.values),
         _ => {}
     }

@@ -45,7 +45,7 @@ impl Field<'_> {
         self.max_bytes(SIGNER_NAME_LIMIT_BYTES);
     }
 
-    /// The name of a ClusterTrustBundle starts with that of its signer, which may be empty.
+    /// The name of a ClusterTrustBundle starts with the name of its signer, which may be empty.
     pub fn trust_bundle_name(&self, signer: &str) {
         let prefix = if signer.is_empty() { String::new() } else { signer.replace('/', ":") + ":" };
         self.syntax(|name| match name.strip_prefix(&prefix) {
@@ -65,7 +65,11 @@ impl Field<'_> {
                 wrong if wrong.is_empty() && !key.contains('/') => {
                     self.invalid_value(key, "must be a domain-prefixed key (such as \"acme.io/foo\")");
                 }
-                wrong => wrong.into_iter().for_each(|why| self.invalid_value(key.as_str(), why)),
+                wrong => {
+                    for why in wrong {
+                        self.invalid_value(key.as_str(), why);
+                    }
+                }
             }
         }
         if self.entries().map(|(key, value)| key.len() + value.text().len()).sum::<usize>() > USER_ANNOTATIONS_LIMIT_BYTES {

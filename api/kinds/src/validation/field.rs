@@ -82,7 +82,7 @@ impl<'a> Field<'a> {
         Some(self.value.at(path)).filter(|value| !value.is_null()).map(|value| self.step(FieldPathSegment::Name(path), value))
     }
 
-    /// Those of the paths that have a value.
+    /// The fields at these paths that have a value.
     pub fn each_given(&self, paths: &'a [&'a str]) -> impl Iterator<Item = Field<'a>> + use<'a> {
         let owner = self.clone();
         paths.iter().filter_map(move |path| owner.given(path))

@@ -15,7 +15,7 @@ pub fn parse_loosely(text: &str) -> Option<IpAddr> {
 }
 
 fn decimal(text: &str) -> Option<u8> {
-    text.parse().ok().filter(|_| !text.starts_with('+'))
+    if text.starts_with('+') { None } else { text.parse().ok() }
 }
 
 fn parse_ip(text: &str) -> Result<IpAddr, &'static str> {
@@ -29,9 +29,11 @@ fn parse_ip(text: &str) -> Result<IpAddr, &'static str> {
 
 fn parse_cidr(text: &str) -> Result<IpCidr, &'static str> {
     let (address, length) = text.split_once('/').unwrap_or_default();
-    let range = parse_loosely(address).zip(decimal(length)).and_then(|(address, length)| IpCidr::new(address, length));
+    let range = parse_loosely(address).and_then(|address| IpCidr::new(address, decimal(length)?));
     let range = range.ok_or("must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)")?;
-    match address.parse::<IpAddr>().ok().filter(|_| length == "0" || !length.starts_with('0')) {
+    let is_length_padded = length != "0" && length.starts_with('0');
+    let strict_address = if is_length_padded { None } else { address.parse::<IpAddr>().ok() };
+    match strict_address {
         None => Err("must not have leading 0s in IP or prefix length"),
         Some(address) if address.to_canonical() != address => Err("must not have an IPv4-mapped IPv6 address"),
         Some(address) if address != range.first() => Err("must not have bits set beyond the prefix length"),

@@ -54,7 +54,11 @@ impl Field<'_> {
                 _ => operator.invalid("not a valid selector operator"),
             }
             match key.text() {
-                "metadata.name" => values.each().for_each(|value| value.syntax(names::is_dns1123_subdomain)),
+                "metadata.name" => {
+                    for value in values.each() {
+                        value.syntax(names::is_dns1123_subdomain);
+                    }
+                }
                 _ => key.invalid("not a valid field selector key"),
             }
         }

@@ -136,8 +136,8 @@ fn validation() {
     let selector = json!({ "matchExpressions": [{ "key": "k".repeat(1 << 20), "operator": "In", "values": values }] });
     let replica_set = json!({ "metadata": metadata, "spec": { "selector": selector, "template": {} } });
     assert!(in_time("volume mounts", move || create("", "pods", pod)).is_ok());
-    assert!(in_time("address families", move || create("", "services", service)).is_err());
-    assert!(in_time("selectors", move || create("apps", "replicasets", replica_set)).is_err());
+    assert!(in_time("address families", move || create("", "services", service)).unwrap_err().contains("spec.ipFamilies"));
+    assert!(in_time("selectors", move || create("apps", "replicasets", replica_set)).unwrap_err().contains("spec.selector"));
     let owner = |number| json!({ "apiVersion": "v1", "kind": "A", "name": "a", "uid": format!("{number}"), "controller": true });
     let owned = json!({ "metadata": { "name": "a", "namespace": "b", "ownerReferences": items(COUNT, owner) } });
     let errors = in_time("owners", move || {

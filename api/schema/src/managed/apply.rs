@@ -42,6 +42,10 @@ pub enum ApplyError {
 
 impl FieldManager<'_> {
     /// The object after an apply, with its `managedFields`. It still has to be normalized and to get its defaults.
+    ///
+    /// The configuration is merged into the live object, and the fields that this manager applied earlier but has left out are
+    /// removed unless another manager owns them. A change to another manager's field is a conflict, or with `OnConflict::Force`
+    /// takes the field from that manager. If the object does not change, this manager's entry keeps its time.
     pub fn apply(&self, live: Option<&Value>, configuration: &Value, on_conflict: OnConflict) -> Result<Value, ApplyError> {
         self.check_configuration(configuration)?;
         let mut live = live.cloned().unwrap_or_else(|| zero(self.object_type));
@@ -102,7 +106,9 @@ impl FieldManager<'_> {
             && contested.iter().any(|(_, fields)| !fields.is_empty())
             && let Some(inherited) = last_applied::unchanged_fields(self.object_type, self.api_version, live)
         {
-            contested.iter_mut().for_each(|(_, fields)| fields.subtract(&inherited));
+            for (_, fields) in contested.iter_mut() {
+                fields.subtract(&inherited);
+            }
         }
         contested.retain(|(_, fields)| !fields.is_empty());
         if contested.is_empty() { Ok(()) } else { Err(ApplyError::Conflicts(Conflicts::new(&contested))) }

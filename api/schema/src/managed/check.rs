@@ -65,7 +65,9 @@ impl Walk {
             (Type::Struct(definition), _) if definition.schema_or_other().is_some() => {}
             (Type::Struct(definition), Value::Object(entries)) => self.fields(definition, entries),
             (Type::Map(map), Value::Object(entries)) => {
-                entries.iter().for_each(|(name, entry)| self.at(element::of_field(name), |walk| walk.value(&map.value, entry)));
+                for (name, entry) in entries.iter() {
+                    self.at(element::of_field(name), |walk| walk.value(&map.value, entry));
+                }
             }
             (Type::List(list), Value::Array(items)) => self.items(list, items),
             (Type::Struct(_) | Type::Map(_), _) => self.fail(&expected("map", value)),

@@ -87,13 +87,8 @@ impl Entries {
 
     /// A list that a client has written, unless it is empty or malformed.
     pub fn from_client(list: &Value) -> Option<Self> {
-        let checked = |value: &Value| {
-            let mut entry = Entry(value.clone());
-            entry.0.set("fieldsV1", set::canonical(&value["fieldsV1"]).ok()?);
-            let is_known = [APPLY, UPDATE].contains(&entry.identity().operation) && value["fieldsType"] == "FieldsV1";
-            (is_known && !entry.api_version().is_empty()).then_some(entry)
-        };
-        list.items().iter().map(checked).collect::<Option<Vec<_>>>().filter(|entries| !entries.is_empty()).map(Self::distinct)
+        let entries: Vec<Entry> = list.items().iter().map(checked_entry).collect::<Option<_>>()?;
+        if entries.is_empty() { None } else { Some(Self::distinct(entries)) }
     }
 
     /// The last entry of an identity counts.
@@ -153,6 +148,14 @@ impl Entries {
         }
         self.0.extend(oldest.into_values());
     }
+}
+
+/// The entry with its fields in canonical form, or `None` if it is malformed.
+fn checked_entry(value: &Value) -> Option<Entry> {
+    let mut entry = Entry(value.clone());
+    entry.0.set("fieldsV1", set::canonical(&value["fieldsV1"]).ok()?);
+    let is_known = [APPLY, UPDATE].contains(&entry.identity().operation) && value["fieldsType"] == "FieldsV1";
+    (is_known && !entry.api_version().is_empty()).then_some(entry)
 }
 
 /// Undoes a write that changes only the times of entries. That happens when defaults or admission undo the client's change.

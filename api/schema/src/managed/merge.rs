@@ -24,7 +24,7 @@ pub fn merge(shape: Shape, live: &mut Value, applied: &Value) {
     }
 }
 
-/// A place in the live list.
+/// A position in the live list.
 enum Slot {
     /// The item is in the configuration, at this position.
     Applied(usize),

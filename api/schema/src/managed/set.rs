@@ -109,7 +109,10 @@ impl FieldSet for Fields {
     fn subtract(&mut self, other: &Self) {
         for (element, theirs) in shared_children(self, other) {
             self.change_below(element, |ours| ours.subtract(theirs));
-            match self.get_mut(element).filter(|_| theirs.is_member()) {
+            if !theirs.is_member() {
+                continue;
+            }
+            match self.get_mut(element) {
                 Some(Value::Object(ours)) if !ours.is_empty() => drop(ours.remove(MEMBER)),
                 Some(_) => drop(self.remove(element)),
                 None => {}
@@ -131,7 +134,7 @@ impl FieldSet for Fields {
     }
 }
 
-/// Walks the smaller set, because one large change can meet thousands of small managers.
+/// Walks the smaller set, because one large change can be compared with thousands of small managers.
 fn shared_children<'a>(ours: &Fields, theirs: &'a Fields) -> Vec<(&'a String, &'a Fields)> {
     if theirs.len() <= ours.len() {
         return theirs.children().filter(|(element, _)| ours.contains_key(*element)).collect();
@@ -160,7 +163,9 @@ pub fn canonical(value: &Value) -> Result<Fields, Malformed> {
 
 /// Removes paths such as `metadata.labels`, and everything below them.
 pub fn remove_trees(set: &mut Fields, paths: &[&str]) {
-    paths.iter().for_each(|path| remove_tree(set, path));
+    for path in paths.iter() {
+        remove_tree(set, path);
+    }
 }
 
 fn remove_tree(set: &mut Fields, path: &str) {

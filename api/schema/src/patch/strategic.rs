@@ -136,12 +136,11 @@ fn merge_values(original: Value, patch: Value, schema: Option<FieldSchema<'_>>, 
 fn retain_keys(original: &mut Map<String, Value>, patch: &mut Map<String, Value>) -> Result<()> {
     let Some(retained) = patch.remove(RETAIN_KEYS) else { return Ok(()) };
     let retained: HashSet<&str> = expect_list(&retained, RETAIN_KEYS)?.iter().filter_map(Value::as_str).collect();
-    let is_retained = |key: &str| retained.contains(key);
     let mut set = patch.iter().filter(|(key, value)| !key.starts_with('$') && !value.is_null());
-    if let Some((key, _)) = set.find(|(key, _)| !is_retained(key)) {
+    if let Some((key, _)) = set.find(|(key, _)| !retained.contains(key.as_str())) {
         return Err(decode_error(format!("{RETAIN_KEYS} directive: the patch sets \"{key}\", which it does not retain")));
     }
-    original.retain(|key, _| is_retained(key));
+    original.retain(|key, _| retained.contains(key.as_str()));
     Ok(())
 }
 
@@ -248,7 +247,8 @@ impl<'a> Positions<'a> {
     }
 }
 
-/// Merges the items of a patch into a list. Does not sort the result.
+/// Merges the items of a patch into a list. Without a merge key, the list is a set of scalars. With one, the `$patch` directives
+/// apply first, and each remaining item is merged into the item with the same key or is appended. The caller sorts the result.
 fn merge_lists(mut original: Vec<Value>, patch: Vec<Value>, schema: FieldSchema<'_>, name: &str) -> Result<Vec<Value>> {
     let Some(merge_key) = schema.merge_key() else {
         let mut present: HashSet<Value> = original.iter().cloned().collect();

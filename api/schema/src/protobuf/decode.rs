@@ -91,12 +91,12 @@ impl Decoder {
     }
 
     /// Adds an item to a list or an entry to a map, or replaces any other value.
-    fn add(&mut self, value_type: &Type, content: Field, place: &mut Value) -> Result<()> {
-        match (value_type, place) {
-            (Type::List(_) | Type::Map(_), place @ Value::Null) => {
+    fn add(&mut self, value_type: &Type, content: Field, slot: &mut Value) -> Result<()> {
+        match (value_type, slot) {
+            (Type::List(_) | Type::Map(_), slot @ Value::Null) => {
                 self.count_nested()?;
-                *place = if matches!(value_type, Type::List(_)) { Value::Array(Vec::new()) } else { Map::new().into() };
-                self.add(value_type, content, place)?;
+                *slot = if matches!(value_type, Type::List(_)) { Value::Array(Vec::new()) } else { Map::new().into() };
+                self.add(value_type, content, slot)?;
             }
             (Type::List(list), Value::Array(items)) => match (&list.item, content) {
                 (Type::Scalar(scalar @ (Scalar::Bool | Scalar::Int32 | Scalar::Int64)), Field::Bytes(packed)) => {
@@ -112,7 +112,7 @@ impl Decoder {
                 let value = Field::Bytes(Reader::bytes_of(content.bytes()?, 2)?);
                 entries.insert(key, self.deeper(|decoder| decoder.value(&map.value, value))?);
             }
-            (_, place) => *place = self.value(value_type, content)?,
+            (_, slot) => *slot = self.value(value_type, content)?,
         }
         Ok(())
     }

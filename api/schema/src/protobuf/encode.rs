@@ -30,7 +30,11 @@ fn fields(out: &mut Vec<u8>, definition: &Struct, object: &Value) {
             None => &object[field.name.as_ref()],
         };
         match &field.value_type {
-            Type::List(list) if !is_wrapped => value.items().iter().for_each(|item| put(out, *number, &list.item, item)),
+            Type::List(list) if !is_wrapped => {
+                for item in value.items().iter() {
+                    put(out, *number, &list.item, item);
+                }
+            }
             Type::List(_) | Type::Scalar(Scalar::Bytes) if value.is_null() => {}
             _ if value.is_null() && field.is_pointer() => {}
             value_type => put(out, *number, value_type, value),
@@ -42,7 +46,11 @@ fn put(out: &mut Vec<u8>, number: u32, value_type: &Type, value: &Value) {
     match value_type {
         Type::Scalar(scalar) => put_scalar(out, number, scalar, value),
         Type::Struct(definition) => put_message(out, number, |out| fields(out, definition, value)),
-        Type::List(list) => put_message(out, number, |out| value.items().iter().for_each(|item| put(out, 1, &list.item, item))),
+        Type::List(list) => put_message(out, number, |out| {
+            for item in value.items().iter() {
+                put(out, 1, &list.item, item);
+            }
+        }),
         Type::Map(map) => {
             for (key, entry) in value.entries() {
                 put_message(out, number, |out| {

@@ -73,9 +73,15 @@ impl Type {
                     }
                 }
             }
-            (Self::List(list), Value::Array(items)) => items.iter_mut().for_each(|item| list.item.for_each_struct(item, visit)),
+            (Self::List(list), Value::Array(items)) => {
+                for item in items.iter_mut() {
+                    list.item.for_each_struct(item, visit);
+                }
+            }
             (Self::Map(map), Value::Object(entries)) => {
-                entries.values_mut().for_each(|entry| map.value.for_each_struct(entry, visit));
+                for entry in entries.values_mut() {
+                    map.value.for_each_struct(entry, visit);
+                }
             }
             _ => {}
         }

@@ -75,7 +75,7 @@ pub enum StructRef {
 pub struct Struct {
     /// `core.v1.PodSpec`; empty for a custom type.
     pub name: String,
-    /// The fields in JSON, including those of embedded structs. They must be sorted by name.
+    /// The fields in JSON, including the fields of embedded structs. They must be sorted by name.
     pub fields: Vec<Field>,
     /// The fields in protobuf, sorted by number.
     pub message: Vec<WireField>,

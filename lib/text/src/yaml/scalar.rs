@@ -1,4 +1,4 @@
-//! What a single value means. The rules are those of `resolve.go` in go-yaml v2: YAML 1.1 without numbers in base 60.
+//! What a single value means. The rules come from `resolve.go` in go-yaml v2: YAML 1.1 without numbers in base 60.
 
 use std::rc::Rc;
 

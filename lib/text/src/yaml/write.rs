@@ -65,9 +65,12 @@ fn style(text: &str) -> Style {
 fn is_special_elsewhere(text: &str) -> bool {
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
     let is_date = matches!(text.as_bytes(), [b'0'..=b'9', b'0'..=b'9', b'0'..=b'9', b'0'..=b'9', b'-', b'0'..=b'9', ..]);
-    let is_base_60 = unsigned.split_once(':').is_some_and(|(first, rest)| {
-        let is_number = |digits: &str| !digits.is_empty() && digits.chars().all(|it| it.is_ascii_digit() || "_:.".contains(it));
-        is_number(first) && is_number(rest) && !first.contains('.')
-    });
+    let is_base_60 = unsigned
+        .split_once(':')
+        .is_some_and(|(first, rest)| looks_like_number(first) && looks_like_number(rest) && !first.contains('.'));
     is_date || is_base_60 || unsigned.parse::<f64>().is_ok() || matches!(text, "<<" | "=")
+}
+
+fn looks_like_number(digits: &str) -> bool {
+    !digits.is_empty() && digits.chars().all(|it| it.is_ascii_digit() || "_:.".contains(it))
 }

@@ -10,15 +10,16 @@ use super::matching;
 use crate::{cells, kind::Kind, registry::Context, validation::Field};
 
 pub fn kinds() -> [Kind; 2] {
-    let set_alpha_defaults = |binding: &mut Value| {
-        if let Some(parameters) = binding.at_mut("spec.paramRef") {
-            parameters.set_default("parameterNotFoundAction", "Deny");
-        }
-    };
     [
         kind("ValidatingAdmissionPolicyBinding"),
         kind("MutatingAdmissionPolicyBinding").version("admissionregistration.k8s.io/v1alpha1", set_alpha_defaults, |_| {}, &[]),
     ]
+}
+
+fn set_alpha_defaults(binding: &mut Value) {
+    if let Some(parameters) = binding.at_mut("spec.paramRef") {
+        parameters.set_default("parameterNotFoundAction", "Deny");
+    }
 }
 
 fn kind(name: &'static str) -> Kind {
@@ -61,7 +62,11 @@ fn validate_parameters(parameters: &Field) {
     selector.label_selector();
     match (name.is_null(), selector.is_null()) {
         (true, true) => parameters.missing("one of name or selector must be specified"),
-        (false, false) => [name, selector].iter().for_each(|field| field.forbidden("name and selector are mutually exclusive")),
+        (false, false) => {
+            for field in [name, selector].iter() {
+                field.forbidden("name and selector are mutually exclusive");
+            }
+        }
         _ => {}
     }
     parameters.at("parameterNotFoundAction").required_one_of(&["Deny", "Allow"]);

@@ -36,16 +36,19 @@ pub fn kinds() -> [Kind; 2] {
 }
 
 fn kind(name: &'static str, count: cells::TableColumn) -> Kind {
-    let parameter_kind = |policy: &Value| match policy.at("spec.paramKind") {
-        Value::Null => "<unset>".to_owned(),
-        kind => format!("{}/{}", kind["apiVersion"].text(), kind["kind"].text()),
-    };
     matching::kind(name).generation(&["spec"]).defaults(|policy| policy.set_default("spec.failurePolicy", "Fail")).columns([
         cells::name(),
         count,
-        cells::column("ParamKind", "The kind of the parameters.", parameter_kind),
+        cells::column("ParamKind", "The kind of the parameters.", parameter_kind_cell),
         cells::age(),
     ])
+}
+
+fn parameter_kind_cell(policy: &Value) -> String {
+    match policy.at("spec.paramKind") {
+        Value::Null => "<unset>".to_owned(),
+        kind => format!("{}/{}", kind["apiVersion"].text(), kind["kind"].text()),
+    }
 }
 
 fn validate_validating(policy: &Field, old: Option<&Value>, context: &Context) {

@@ -20,7 +20,11 @@ pub fn kinds() -> [Kind; 2] {
 fn kind(name: &'static str) -> Kind {
     matching::kind(name)
         .generation(&["webhooks"])
-        .defaults(|configuration| configuration.items_mut("webhooks").iter_mut().for_each(set_defaults))
+        .defaults(|configuration| {
+            for webhook in configuration.items_mut("webhooks").iter_mut() {
+                set_defaults(webhook);
+            }
+        })
         .validate(validate)
         .columns([cells::name(), matching::count_column("Webhooks", "webhooks"), cells::age()])
 }

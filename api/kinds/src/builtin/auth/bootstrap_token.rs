@@ -56,9 +56,15 @@ impl BootstrapSecret {
     /// `None` if the Secret asks for a group that is not one of bootstrappers.
     pub fn groups(&self) -> Option<Vec<String>> {
         let extra = self.data("auth-extra-groups");
-        let extra = extra.split(',').filter(|_| !extra.is_empty());
-        let mut groups: Vec<String> =
-            extra.map(|group| is_extra_group(group).then(|| group.to_owned())).collect::<Option<_>>()?;
+        let mut groups = Vec::new();
+        if !extra.is_empty() {
+            for group in extra.split(',') {
+                if !is_extra_group(group) {
+                    return None;
+                }
+                groups.push(group.to_owned());
+            }
+        }
         groups.push(GROUP.to_owned());
         groups.sort();
         groups.dedup();

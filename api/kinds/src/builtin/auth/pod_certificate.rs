@@ -19,7 +19,6 @@ const HOUR_SECONDS: i64 = 3600;
 const RESULTS: &[&str] = &["Issued", "Denied", "Failed"];
 
 pub fn kind() -> Kind {
-    let annotations = |request: &Value| cells::labels(request.at("spec.unverifiedUserAnnotations"));
     Kind::new("certificates.k8s.io/v1beta1", "PodCertificateRequest")
         .put_needs_version()
         .reset_fields(Part::Status, &["spec"])
@@ -37,8 +36,12 @@ pub fn kind() -> Kind {
             cells::text("NodeName", "spec.nodeName"),
             cells::text("SignerName", "spec.signerName"),
             cells::column("State", "The signer's response.", |request| result(request).unwrap_or("Pending").to_owned()),
-            cells::column("UnverifiedUserAnnotations", "What the pod passes to the signer.", annotations),
+            cells::column("UnverifiedUserAnnotations", "What the pod passes to the signer.", annotations_cell),
         ])
+}
+
+fn annotations_cell(request: &Value) -> String {
+    cells::labels(request.at("spec.unverifiedUserAnnotations"))
 }
 
 /// A valid request has at most one condition.

@@ -1,4 +1,4 @@
-//! Questions about users and their permissions. The API server answers them, and stores nothing.
+//! Reviews of users and their permissions. The API server responds with the result, and stores nothing.
 
 use serde_json::Value;
 use trireme_primitives::names;
@@ -72,7 +72,9 @@ fn validate_selector(selector: &Field, validate_requirement: fn(Field)) {
         }
         _ => {}
     }
-    requirements.each().for_each(validate_requirement);
+    for requirement in requirements.each() {
+        validate_requirement(requirement);
+    }
 }
 
 /// An unknown operator is accepted, because the client may be newer than the server.

@@ -22,15 +22,18 @@ fn kind(name: &'static str) -> Kind {
 }
 
 fn binding(name: &'static str) -> Kind {
-    let role = |binding: &Value| format!("{}/{}", binding.at("roleRef.kind").text(), binding.at("roleRef.name").text());
     kind(name).defaults(set_binding_defaults).validate(validate_binding).columns([
         cells::name(),
-        cells::column("Role", "The role that the subjects get.", role),
+        cells::column("Role", "The role that the subjects get.", role_cell),
         cells::age(),
         subjects_column("User"),
         subjects_column("Group"),
         subjects_column("ServiceAccount"),
     ])
+}
+
+fn role_cell(binding: &Value) -> String {
+    format!("{}/{}", binding.at("roleRef.kind").text(), binding.at("roleRef.name").text())
 }
 
 fn subjects_column(kind: &'static str) -> cells::TableColumn {

@@ -46,10 +46,6 @@ const USAGES: &[&str] = &[
 ];
 
 pub fn kind() -> Kind {
-    let duration = |request: &Value| {
-        let seconds = request.at("spec.expirationSeconds").as_i64();
-        seconds.map_or_else(|| cells::NONE.to_owned(), |seconds| cells::human_duration(seconds * 1000))
-    };
     Kind::new("certificates.k8s.io/v1", "CertificateSigningRequest")
         .name_rule(|_| Vec::new())
         .selectable(&["spec.signerName"])
@@ -66,9 +62,14 @@ pub fn kind() -> Kind {
             cells::age(),
             cells::text_or("SignerName", "spec.signerName", cells::NONE),
             cells::text("Requestor", "spec.username"),
-            cells::column("RequestedDuration", "How long the certificate should be valid.", duration),
+            cells::column("RequestedDuration", "How long the certificate should be valid.", duration_cell),
             cells::column("Condition", "The progress of the request.", progress),
         ])
+}
+
+fn duration_cell(request: &Value) -> String {
+    let seconds = request.at("spec.expirationSeconds").as_i64();
+    seconds.map_or_else(|| cells::NONE.to_owned(), |seconds| cells::human_duration(seconds * 1000))
 }
 
 fn count(request: &Value, condition_type: &str) -> usize {
@@ -77,8 +78,9 @@ fn count(request: &Value, condition_type: &str) -> usize {
 
 fn progress(request: &Value) -> String {
     let decision = DECISIONS.into_iter().find(|decision| count(request, decision) > 0).unwrap_or("Pending");
-    let failed = (count(request, "Failed") > 0).then_some("Failed");
-    cells::joined([decision].into_iter().chain(failed).chain(request.has("status.certificate").then_some("Issued")))
+    let failed = if count(request, "Failed") > 0 { Some("Failed") } else { None };
+    let issued = if request.has("status.certificate") { Some("Issued") } else { None };
+    cells::joined([Some(decision), failed, issued].into_iter().flatten())
 }
 
 fn set_requestor(request: &mut Value, context: &Context) {
@@ -199,10 +201,17 @@ fn validate_conditions(conditions: &Field) {
 
 fn check_chain(text: &str) -> Result<(), String> {
     pem::blocks(text).next().ok_or("must contain at least one CERTIFICATE PEM block")?;
-    pem::blocks(text).try_for_each(|block| match block.label {
-        pem::CERTIFICATE if block.has_headers => Err("no PEM block headers are permitted".into()),
-        pem::CERTIFICATE if block.der.is_empty() => Err("found CERTIFICATE PEM block containing 0 certificates".into()),
-        pem::CERTIFICATE => Certificate::from_der(&block.der).map(drop).map_err(|error| error.to_string()),
-        other => Err(format!("only CERTIFICATE PEM blocks are allowed, found {other:?}")),
-    })
+    for block in pem::blocks(text) {
+        match block.label {
+            pem::CERTIFICATE if block.has_headers => return Err("no PEM block headers are permitted".into()),
+            pem::CERTIFICATE if block.der.is_empty() => {
+                return Err("found CERTIFICATE PEM block containing 0 certificates".into());
+            }
+            pem::CERTIFICATE => {
+                Certificate::from_der(&block.der).map_err(|error| error.to_string())?;
+            }
+            other => return Err(format!("only CERTIFICATE PEM blocks are allowed, found {other:?}")),
+        }
+    }
+    Ok(())
 }

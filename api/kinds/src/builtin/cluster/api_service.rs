@@ -12,10 +12,6 @@ use crate::{
 };
 
 pub fn kind() -> Kind {
-    let server = |api: &Value| match api.at("spec.service") {
-        Value::Null => "Local".to_owned(),
-        service => format!("{}/{}", service["namespace"].text(), service["name"].text()),
-    };
     Kind::new("apiregistration.k8s.io/v1", "APIService")
         .put_needs_version()
         .status_keeps_metadata()
@@ -30,10 +26,17 @@ pub fn kind() -> Kind {
         })
         .columns([
             cells::name(),
-            cells::column("Service", "The server of this version.", server),
+            cells::column("Service", "The server of this version.", service_cell),
             cells::column("Available", "Whether that server responds.", availability),
             cells::age(),
         ])
+}
+
+fn service_cell(api: &Value) -> String {
+    match api.at("spec.service") {
+        Value::Null => "Local".to_owned(),
+        service => format!("{}/{}", service["namespace"].text(), service["name"].text()),
+    }
 }
 
 fn availability(api: &Value) -> String {

@@ -6,12 +6,15 @@ use trireme_schema::json::Json;
 use crate::{cells, kind::Kind};
 
 pub fn kind() -> Kind {
-    let health = |component: &Value| if component["conditions"][0]["status"] == "True" { "Healthy" } else { "Unhealthy" };
     let text = |name: &'static str| move |component: &Value| component["conditions"][0][name].text().to_owned();
     Kind::new("v1", "ComponentStatus").deprecated("v1 ComponentStatus is deprecated in v1.19+").columns([
         cells::name(),
-        cells::column("Status", "Whether the component works.", health),
+        cells::column("Status", "Whether the component works.", health_cell),
         cells::column("Message", "The result of the health check.", text("message")),
         cells::column("Error", "Why the health check could not be made.", text("error")),
     ])
+}
+
+fn health_cell(component: &Value) -> &'static str {
+    if component["conditions"][0]["status"] == "True" { "Healthy" } else { "Unhealthy" }
 }

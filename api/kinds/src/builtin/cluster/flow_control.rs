@@ -20,23 +20,24 @@ pub fn kind(name: &'static str) -> Kind {
 
 /// The plural, the name and the fixed spec of the flow control objects that every cluster has.
 pub fn mandatory_specs() -> [(&'static str, &'static str, Value); 4] {
-    let schema = |level: &str, precedence: u32, groups: &[&str]| {
-        let subjects: Value = groups.iter().map(|name| json!({ "kind": "Group", "group": { "name": name } })).collect();
-        let resources =
-            json!({ "verbs": ["*"], "apiGroups": ["*"], "resources": ["*"], "namespaces": ["*"], "clusterScope": true });
-        let others = json!({ "verbs": ["*"], "nonResourceURLs": ["*"] });
-        let rule = json!({ "subjects": subjects, "resourceRules": [resources], "nonResourceRules": [others] });
-        json!({ "priorityLevelConfiguration": { "name": level }, "matchingPrecedence": precedence, "rules": [rule] })
-    };
-    let mut catch_all = schema("catch-all", 10_000, &["system:unauthenticated", "system:authenticated"]);
+    let mut catch_all = flow_schema_spec("catch-all", 10_000, &["system:unauthenticated", "system:authenticated"]);
     catch_all.set("distinguisherMethod.type", "ByUser");
     let limited = json!({ "nominalConcurrencyShares": 5, "lendablePercent": 0, "limitResponse": { "type": "Reject" } });
     [
         ("prioritylevelconfigurations", "exempt", json!({ "type": "Exempt", "exempt": {} })),
         ("prioritylevelconfigurations", "catch-all", json!({ "type": "Limited", "limited": limited })),
-        ("flowschemas", "exempt", schema("exempt", 1, &["system:masters"])),
+        ("flowschemas", "exempt", flow_schema_spec("exempt", 1, &["system:masters"])),
         ("flowschemas", "catch-all", catch_all),
     ]
+}
+
+/// The spec of a FlowSchema that sends all requests of these groups to a priority level.
+fn flow_schema_spec(level: &str, precedence: u32, groups: &[&str]) -> Value {
+    let subjects: Value = groups.iter().map(|name| json!({ "kind": "Group", "group": { "name": name } })).collect();
+    let resources = json!({ "verbs": ["*"], "apiGroups": ["*"], "resources": ["*"], "namespaces": ["*"], "clusterScope": true });
+    let others = json!({ "verbs": ["*"], "nonResourceURLs": ["*"] });
+    let rule = json!({ "subjects": subjects, "resourceRules": [resources], "nonResourceRules": [others] });
+    json!({ "priorityLevelConfiguration": { "name": level }, "matchingPrecedence": precedence, "rules": [rule] })
 }
 
 pub fn validate_mandatory(object: &Field, plural: &str) {

@@ -13,7 +13,6 @@ const DISTINGUISHERS: &[&str] = &["ByNamespace", "ByUser"];
 const SUBJECTS: [(&str, &str); 3] = [("ServiceAccount", "serviceAccount"), ("User", "user"), ("Group", "group")];
 
 pub fn kind() -> Kind {
-    let dangling = |schema: &Value| cells::condition(schema, "Dangling")["status"].as_str().unwrap_or("?").to_owned();
     flow_control::kind("FlowSchema")
         .defaults(|schema| schema.set_if_zero("spec.matchingPrecedence", 1000))
         .validate(validate)
@@ -23,8 +22,12 @@ pub fn kind() -> Kind {
             cells::integer("MatchingPrecedence", "spec.matchingPrecedence").of_type("string"),
             cells::text_or("DistinguisherMethod", "spec.distinguisherMethod.type", cells::NONE),
             cells::age(),
-            cells::column("MissingPL", "Whether the priority level is missing.", dangling),
+            cells::column("MissingPL", "Whether the priority level is missing.", dangling_cell),
         ])
+}
+
+fn dangling_cell(schema: &Value) -> String {
+    cells::condition(schema, "Dangling")["status"].as_str().unwrap_or("?").to_owned()
 }
 
 fn validate(schema: &Field, _: Option<&Value>, _: &Context) {

@@ -17,7 +17,9 @@ fn validate(lease: &Field, _: Option<&Value>, _: &Context) {
         seconds.invalid("must be greater than 0");
     }
     spec.at("leaseTransitions").non_negative();
-    spec.given("strategy").iter().for_each(validate_strategy);
+    if let Some(strategy) = spec.given("strategy") {
+        validate_strategy(&strategy);
+    }
     if !spec["preferredHolder"].is_zero() && spec["strategy"].is_zero() {
         spec.at("preferredHolder").forbidden("may only be specified if `strategy` is defined");
     }

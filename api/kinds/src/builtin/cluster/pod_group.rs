@@ -20,7 +20,6 @@ pub fn workload() -> Kind {
 }
 
 pub fn kind() -> Kind {
-    let policy = |group: &Value| if group.has("spec.schedulingPolicy.gang") { "Gang" } else { "Basic" };
     Kind::new(API_VERSION, "PodGroup")
         .status_keeps_metadata()
         // Every read sets this default, even while its feature gate is off.
@@ -29,11 +28,15 @@ pub fn kind() -> Kind {
         .validate_part(Part::Status, validate_status)
         .columns([
             cells::name(),
-            cells::column("Policy", "How the pods are scheduled.", policy),
+            cells::column("Policy", "How the pods are scheduled.", policy_cell),
             cells::text_or("Workload", "spec.podGroupTemplateRef.workload.workloadName", cells::NONE),
             cells::column("Status", "Whether the pods are scheduled.", progress),
             cells::age(),
         ])
+}
+
+fn policy_cell(group: &Value) -> &'static str {
+    if group.has("spec.schedulingPolicy.gang") { "Gang" } else { "Basic" }
 }
 
 fn progress(group: &Value) -> String {

@@ -11,19 +11,20 @@ const RESERVED_ANNOTATION: &str = "flowcontrol.k8s.io/v1beta3-preserve-zero-conc
 const HASH_BITS: f64 = 60.0;
 
 pub fn kind() -> Kind {
-    let number = |name, path: &'static str| {
-        let cell = move |level: &Value| level.at(path).as_i64().map_or_else(|| Value::from(cells::NONE), Value::from);
-        cells::column(name, &format!("The value of {path}."), cell)
-    };
     flow_control::kind("PriorityLevelConfiguration").defaults(set_defaults).validate(validate).columns([
         cells::name(),
         cells::text("Type", "spec.type"),
-        number("NominalConcurrencyShares", "spec.limited.nominalConcurrencyShares"),
-        number("Queues", "spec.limited.limitResponse.queuing.queues"),
-        number("HandSize", "spec.limited.limitResponse.queuing.handSize"),
-        number("QueueLengthLimit", "spec.limited.limitResponse.queuing.queueLengthLimit"),
+        number_column("NominalConcurrencyShares", "spec.limited.nominalConcurrencyShares"),
+        number_column("Queues", "spec.limited.limitResponse.queuing.queues"),
+        number_column("HandSize", "spec.limited.limitResponse.queuing.handSize"),
+        number_column("QueueLengthLimit", "spec.limited.limitResponse.queuing.queueLengthLimit"),
         cells::age(),
     ])
+}
+
+fn number_column(name: &str, path: &'static str) -> cells::TableColumn {
+    let cell = move |level: &Value| level.at(path).as_i64().map_or_else(|| Value::from(cells::NONE), Value::from);
+    cells::column(name, &format!("The value of {path}."), cell)
 }
 
 fn set_defaults(level: &mut Value) {

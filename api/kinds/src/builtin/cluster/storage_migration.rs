@@ -14,10 +14,6 @@ use crate::{
 pub fn kind() -> Kind {
     let mut name = cells::name();
     name.definition.format.clear();
-    let resource = |migration: &Value| {
-        let [resource, group] = ["spec.resource.resource", "spec.resource.group"].map(|path| migration.at(path).text());
-        if group.is_empty() { resource.to_owned() } else { format!("{resource}.{group}") }
-    };
     Kind::new("storagemigration.k8s.io/v1beta1", "StorageVersionMigration")
         .put_needs_version()
         .status_keeps_metadata()
@@ -25,9 +21,14 @@ pub fn kind() -> Kind {
         .validate_part(Part::Status, validate_status)
         .columns([
             name,
-            cells::column("Resource", "What is migrated.", resource),
+            cells::column("Resource", "What is migrated.", resource_cell),
             cells::column("Status", "The progress.", progress),
         ])
+}
+
+fn resource_cell(migration: &Value) -> String {
+    let [resource, group] = ["spec.resource.resource", "spec.resource.group"].map(|path| migration.at(path).text());
+    if group.is_empty() { resource.to_owned() } else { format!("{resource}.{group}") }
 }
 
 fn progress(migration: &Value) -> String {
@@ -60,13 +61,16 @@ fn validate_status(migration: &Field, old: &Value, _: &Context) {
     if old.has("status.resourceVersion") {
         migration.immutable(old, &["status.resourceVersion"]);
     }
-    let holds = |migration: &Value, name| cells::condition(migration, name)["status"] == "True";
-    if holds(migration, "Succeeded") && holds(migration, "Failed") {
+    if is_condition_true(migration, "Succeeded") && is_condition_true(migration, "Failed") {
         conditions.invalid("Both success and failed conditions cannot be true at the same time");
     }
     for (name, word) in [("Succeeded", "Success"), ("Failed", "Failed")] {
-        if holds(old, name) && !holds(migration, name) {
+        if is_condition_true(old, name) && !is_condition_true(migration, name) {
             conditions.invalid(format!("{word} condition cannot be set to false once it is true"));
         }
     }
+}
+
+fn is_condition_true(migration: &Value, name: &str) -> bool {
+    cells::condition(migration, name)["status"] == "True"
 }

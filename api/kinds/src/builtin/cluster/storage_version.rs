@@ -29,9 +29,12 @@ pub fn kind() -> Kind {
 
 fn servers_cell(object: &Value) -> String {
     let servers = object.at("status.storageVersions").items();
-    let describe = |server: &Value| format!("{}={}", server["apiServerID"].text(), server["encodingVersion"].text());
-    let first: Vec<String> = servers.iter().take(3).map(describe).collect();
+    let first: Vec<String> = servers.iter().take(3).map(describe_server).collect();
     if first.is_empty() { "<unset>".to_owned() } else { cells::first_few(&first, servers.len()) }
+}
+
+fn describe_server(server: &Value) -> String {
+    format!("{}={}", server["apiServerID"].text(), server["encodingVersion"].text())
 }
 
 fn prefixed(prefix: &str, reasons: &[String]) -> Vec<String> {
@@ -80,7 +83,6 @@ fn validate_status(object: &Field, _: &Value, _: &Context) {
 }
 
 fn validate_server(server: &Field) {
-    let validate_version = |version: &Field| version.joined_syntax_of(version.text(), is_api_version);
     let written = server.at("encodingVersion");
     let readable = server.at("decodableVersions");
     server.at("apiServerID").syntax(names::is_dns1123_subdomain);
@@ -103,6 +105,10 @@ fn validate_server(server: &Field) {
             });
         }
     }
+}
+
+fn validate_version(version: &Field) {
+    version.joined_syntax_of(version.text(), is_api_version)
 }
 
 fn validate_common_version(status: &Field) {

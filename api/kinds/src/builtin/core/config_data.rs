@@ -60,7 +60,11 @@ fn validate_secret(secret: &Field, old: Option<&Value>, _: &Context) {
         data.too_long(DATA_LIMIT_BYTES);
     }
     let lacks = |key: &&str| data.get(key).is_none();
-    let require = |keys: [&'static str; 2]| keys.into_iter().filter(lacks).for_each(|key| data.key(key).missing(""));
+    let require = |keys: [&'static str; 2]| {
+        for key in keys.into_iter().filter(lacks) {
+            data.key(key).missing("");
+        }
+    };
     match secret["type"].text().strip_prefix("kubernetes.io/").unwrap_or_default() {
         "service-account-token" => _ = secret.at("metadata.annotations").key("kubernetes.io/service-account.name").require(),
         "dockercfg" => validate_json_entry(&data.key(".dockercfg")),

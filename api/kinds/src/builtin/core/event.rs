@@ -40,13 +40,21 @@ const LAST_SEEN: &[&str] = &["series.lastObservedTime", "lastTimestamp", "firstT
 
 pub fn kind() -> Kind {
     Kind::new("v1", "Event")
-        // The core group has never restricted the names, which often contain those of RBAC objects.
+        // The core group has never restricted the names, which often contain the names of RBAC objects.
         .name_rule(names::is_path_segment_name)
         .put_creates()
         .version(
             "events.k8s.io/v1",
-            |event| RENAMED.iter().for_each(|(other, core)| rename(event, other, core)),
-            |event| RENAMED.iter().for_each(|(other, core)| rename(event, core, other)),
+            |event| {
+                for (other, core) in RENAMED.iter() {
+                    rename(event, other, core);
+                }
+            },
+            |event| {
+                for (other, core) in RENAMED.iter() {
+                    rename(event, core, other);
+                }
+            },
             &SELECTABLE,
         )
         .validate(validate)

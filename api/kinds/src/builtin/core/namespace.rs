@@ -34,7 +34,9 @@ pub fn kind() -> Kind {
             }
         })
         .validate_part(Part::Finalize, |namespace, _, _| {
-            namespace.at(FINALIZERS).each().for_each(|name| name.syntax(is_finalizer))
+            for name in namespace.at(FINALIZERS).each() {
+                name.syntax(is_finalizer);
+            }
         })
         .validate_part(Part::Status, validate_status)
         .begin_deletion(|namespace, _| namespace.set("status.phase", "Terminating"))

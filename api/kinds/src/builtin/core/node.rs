@@ -131,7 +131,6 @@ fn validate_status(node: &Field) {
 }
 
 fn is_feature_name(name: &str) -> Vec<String> {
-    let is_word = |word: &str| word.starts_with(char::is_alphabetic) && word.bytes().all(|byte| byte.is_ascii_alphanumeric());
     let why = if name.len() > 253 {
         "must be no more than 253 characters"
     } else if name.starts_with(char::is_uppercase) && name.split('/').all(is_word) {
@@ -143,13 +142,17 @@ fn is_feature_name(name: &str) -> Vec<String> {
     vec![format!("invalid feature name {name:?}: {why}")]
 }
 
+fn is_word(word: &str) -> bool {
+    word.starts_with(char::is_alphabetic) && word.bytes().all(|byte| byte.is_ascii_alphanumeric())
+}
+
 fn readiness(node: &Value) -> String {
     let state = match node.at("status.conditions").items().iter().rfind(|condition| condition["type"] == "Ready") {
         Some(condition) if condition["status"] == "True" => "Ready",
         Some(_) => "NotReady",
         None => "Unknown",
     };
-    cells::joined([state].into_iter().chain(node.at("spec.unschedulable").flag().then_some("SchedulingDisabled")))
+    if node.at("spec.unschedulable").flag() { cells::joined([state, "SchedulingDisabled"]) } else { state.to_owned() }
 }
 
 fn roles(node: &Value) -> String {

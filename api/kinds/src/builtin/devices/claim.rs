@@ -57,7 +57,11 @@ fn versioned(name: &'static str) -> Kind {
             }
         }
     };
-    let from_v1 = |object: &mut Value| requests(object).iter_mut().for_each(|request| shared::flatten(request, "exactly"));
+    let from_v1 = |object: &mut Value| {
+        for request in requests(object).iter_mut() {
+            shared::flatten(request, "exactly");
+        }
+    };
     shared::kind("resource.k8s.io/v1", name).version("resource.k8s.io/v1beta1", to_v1, from_v1, &[])
 }
 

@@ -73,7 +73,7 @@ fn validate_allocation(allocation: &Field, spec: &Value) {
         shared::validate_binding_conditions(result);
         result.at("shareID").optional_syntax(is_share_id);
     });
-    // The configurations of the claim, and those of its classes.
+    // The configurations of the claim and of its classes.
     validate_list(&allocation.at("devices.config"), 2 * LIST_LIMIT, |configuration| {
         configuration.at("source").required_one_of(&["FromClaim", "FromClass"]);
         shared::validate_request_names(&configuration.at("requests"), &requests);
@@ -115,7 +115,8 @@ fn validate_interface_address(field: &Field) {
     let canonical = field.text().split_once('/').and_then(|(address, length)| {
         let address = ip::parse_loosely(address)?;
         let length = length.parse::<u8>().ok()?;
-        (length <= if address.is_ipv4() { 32 } else { 128 }).then(|| format!("{address}/{length}"))
+        let max_length = if address.is_ipv4() { 32 } else { 128 };
+        if length <= max_length { Some(format!("{address}/{length}")) } else { None }
     });
     match canonical {
         None => field.invalid("must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)"),

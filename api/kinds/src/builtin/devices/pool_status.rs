@@ -1,5 +1,6 @@
 //! ResourcePoolStatusRequest: asks once how many devices of a driver are free.
 
+use jiff::Timestamp;
 use serde_json::Value;
 use trireme_schema::json::Json;
 
@@ -14,10 +15,6 @@ use crate::{
 const STRUCT: &str = "resource.k8s.io.v1alpha3.ResourcePoolStatusRequest";
 
 pub fn kind() -> Kind {
-    let completed = |request: &Value, now| match result(request) {
-        complete if complete["type"] == "Complete" => cells::since(&complete["lastTransitionTime"], now),
-        _ => cells::NONE.to_owned(),
-    };
     shared::kind("resource.k8s.io/v1alpha3", "ResourcePoolStatusRequest")
         .without_effect()
         .put_needs_version()
@@ -34,8 +31,15 @@ pub fn kind() -> Kind {
             sum_column("Errors", |pool| pool.has("validationError").into()),
             cells::integer("Pools", "status.poolCount"),
             cells::column("Status", "Whether the request has been processed.", progress),
-            cells::timed("Completed", "Time since the request was processed.", completed),
+            cells::timed("Completed", "Time since the request was processed.", completed_cell),
         ])
+}
+
+fn completed_cell(request: &Value, now: Timestamp) -> String {
+    match result(request) {
+        complete if complete["type"] == "Complete" => cells::since(&complete["lastTransitionTime"], now),
+        _ => cells::NONE.to_owned(),
+    }
 }
 
 /// The condition that has ended the request, or null.

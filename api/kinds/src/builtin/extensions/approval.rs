@@ -21,7 +21,6 @@ pub fn of(crd: &Value) -> Option<(Approval, String)> {
     let group = format!(".{}", crd.at("spec.group").text());
     let needed = format!("protected groups must have approval annotation {ANNOTATION:?}");
     let see = "see https://github.com/kubernetes/enhancements/pull/1111";
-    let has_host = |url: &str| url.split_once("://").is_some_and(|(_, rest)| rest.starts_with(|letter| letter != '/'));
     Some(match crd.at("metadata.annotations")[ANNOTATION].text() {
         _ if !group.ends_with(".k8s.io") && !group.ends_with(".kubernetes.io") => return None,
         "" => (Approval::Missing, format!("{needed}, {see}")),
@@ -29,6 +28,10 @@ pub fn of(crd: &Value) -> Option<(Approval, String)> {
         url if is_uri(url) && has_host(url) => (Approval::Approved, format!("approved in {url}")),
         _ => (Approval::Invalid, format!("{needed} with either a URL or a reason starting with \"unapproved\", {see}")),
     })
+}
+
+fn has_host(url: &str) -> bool {
+    url.split_once("://").is_some_and(|(_, rest)| rest.starts_with(|letter| letter != '/'))
 }
 
 pub fn validate(crd: &Field) {

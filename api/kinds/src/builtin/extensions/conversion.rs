@@ -1,4 +1,4 @@
-//! Validates `spec.conversion`. The paths in the errors are those of Kubernetes' internal type.
+//! Validates `spec.conversion`. The errors use the field paths of Kubernetes' internal type.
 
 use std::collections::HashSet;
 
@@ -20,8 +20,10 @@ pub fn validate(spec: &Field, old: Option<&Value>) {
     }
     strategy.required_one_of(&["None", "Webhook"]);
     if strategy.text() != "Webhook" {
-        let given = [config, versions].into_iter().filter(|field| !field.is_null());
-        return given.for_each(|field| field.forbidden("should not be set when strategy is not set to Webhook"));
+        for field in [config, versions].into_iter().filter(|field| !field.is_null()) {
+            field.forbidden("should not be set when strategy is not set to Webhook");
+        }
+        return;
     }
     if config.is_null() {
         config.missing("required when strategy is set to Webhook");

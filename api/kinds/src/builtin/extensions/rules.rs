@@ -18,7 +18,6 @@ const BLAMED_LIMIT: usize = 4;
 pub fn validate_texts(rule: &Field, schema: Option<&Schema>) {
     const BREAKS: [char; 2] = ['\n', '\r'];
     let [source, message, expression, path] = ["rule", "message", "messageExpression", "fieldPath"].map(|name| rule.at(name));
-    let is_blank = |field: &Field| field.as_str().is_some_and(|text| text.trim().is_empty());
     if is_blank(&source) {
         source.missing("rule is not specified");
     } else if is_blank(&message) {
@@ -41,6 +40,10 @@ pub fn validate_texts(rule: &Field, schema: Option<&Schema>) {
     if schema.is_some_and(|schema| schema.resolve(path.text()).is_err()) {
         path.invalid("must be a valid path");
     }
+}
+
+fn is_blank(field: &Field) -> bool {
+    field.as_str().is_some_and(|text| text.trim().is_empty())
 }
 
 /// Of all rules in one version's schema.
@@ -100,9 +103,11 @@ impl Costs {
     }
 
     pub fn validate_total(self, root: &Field) {
-        for (_, path) in self.highest.into_iter().filter(|_| self.total > SCHEMA_COST_LIMIT) {
-            let why = "contributed to estimated rule cost total exceeding cost limit for entire OpenAPIv3 schema";
-            root.report(|_| FieldError::forbidden(path, why));
+        if self.total > SCHEMA_COST_LIMIT {
+            for (_, path) in self.highest {
+                let why = "contributed to estimated rule cost total exceeding cost limit for entire OpenAPIv3 schema";
+                root.report(|_| FieldError::forbidden(path, why));
+            }
         }
         let name = "x-kubernetes-validations estimated rule cost total for entire OpenAPIv3 schema";
         validate_cost(root, name, self.total, SCHEMA_COST_LIMIT);

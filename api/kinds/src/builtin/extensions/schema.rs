@@ -63,63 +63,66 @@ fn is_supported(schema: &Value) -> bool {
 }
 
 fn validate_root_with_status(root: &Field) {
-    let place = "at the root of the schema if the status subresource is enabled";
-    let is_allowed = |keyword: &str| {
-        [PRESERVE_UNKNOWN, RULES].contains(&keyword)
-            || ALLOWED_WITH_STATUS.split(' ').any(|name| name.eq_ignore_ascii_case(keyword))
-    };
+    let context = "at the root of the schema if the status subresource is enabled";
     if root.has("type") && root["type"] != "object" {
-        root.at("type").invalid(format!("only \"object\" is allowed as the type {place}"));
-    } else if let Some((keyword, _)) = root.entries().find(|(keyword, _)| !is_allowed(keyword)) {
-        root.invalid_value(keyword.as_str(), format!("only [{ALLOWED_WITH_STATUS}] fields are allowed {place}"));
+        root.at("type").invalid(format!("only \"object\" is allowed as the type {context}"));
+    } else if let Some((keyword, _)) = root.entries().find(|(keyword, _)| !is_allowed_with_status(keyword)) {
+        root.invalid_value(keyword.as_str(), format!("only [{ALLOWED_WITH_STATUS}] fields are allowed {context}"));
     }
 }
 
+fn is_allowed_with_status(keyword: &str) -> bool {
+    [PRESERVE_UNKNOWN, RULES].contains(&keyword) || ALLOWED_WITH_STATUS.split(' ').any(|name| name.eq_ignore_ascii_case(keyword))
+}
+
 /// Returns whether the keywords here and below are valid. Without `costs`, rules are not compiled.
-fn walk(source: &Field, compiled: Option<&Schema>, place: SchemaPosition, costs: &mut Option<Costs>) -> bool {
+fn walk(source: &Field, compiled: Option<&Schema>, position: SchemaPosition, costs: &mut Option<Costs>) -> bool {
     if !source.is_object() {
         return true;
     }
     let is_valid = source.passes(|| {
-        if let Some(why) = place.forbids_default.filter(|_| source.has("default")) {
+        if let Some(why) = position.forbids_default
+            && source.has("default")
+        {
             source.at("default").forbidden(format!("must not be set {why}"));
         }
-        if place.is_implicit && source[EMBEDDED].flag() {
+        if position.is_implicit && source[EMBEDDED].flag() {
             source.at(EMBEDDED).forbidden("must not be used inside of resource meta");
         }
         keywords::validate(source);
         for rule in source.at(RULES).each() {
             rules::validate_texts(&rule, compiled);
         }
-    }) & walk_children(source, compiled, place, costs);
+    }) & walk_children(source, compiled, position, costs);
     if let (true, Some(compiled), Some(costs)) = (is_valid && source.has(RULES), compiled, costs) {
-        costs.compile(&source.at(RULES), compiled, place.cardinality, place.uncorrelated);
+        costs.compile(&source.at(RULES), compiled, position.cardinality, position.uncorrelated);
     }
     is_valid
 }
 
-fn walk_children(source: &Field, compiled: Option<&Schema>, place: SchemaPosition, costs: &mut Option<Costs>) -> bool {
+fn walk_children(source: &Field, compiled: Option<&Schema>, position: SchemaPosition, costs: &mut Option<Costs>) -> bool {
     let count = match source["type"].text() {
         "array" => source["maxItems"].as_u64(),
         "object" if source.has("additionalProperties") => source["maxProperties"].as_u64(),
         _ => Some(1),
     };
-    let cardinality = place.cardinality.zip(count).map(|(outer, count)| outer.saturating_mul(count));
-    let below = SchemaPosition { is_root: false, cardinality, ..place };
+    let cardinality = position.cardinality.zip(count).map(|(outer, count)| outer.saturating_mul(count));
+    let below = SchemaPosition { is_root: false, cardinality, ..position };
 
-    let why = place.is_implicit.then_some("inside additionalProperties applying to object metadata");
+    let why = position.is_implicit.then_some("inside additionalProperties applying to object metadata");
     let entries = compiled.and_then(|schema| schema.entries.as_deref());
     let mut is_valid = walk(&source.at("additionalProperties"), entries, SchemaPosition { forbids_default: why, ..below }, costs);
     for (name, property) in source.at("properties").each_entry() {
-        let is_implicit = place.is_implicit || (place.is_root || source[EMBEDDED].flag()) && IMPLICIT_FIELDS.contains(&name);
-        let why = (place.is_root && is_implicit).then(|| format!("in top-level {name}"));
-        let below = SchemaPosition { is_implicit, forbids_default: why.as_deref().or(place.forbids_default), ..below };
+        let is_implicit =
+            position.is_implicit || (position.is_root || source[EMBEDDED].flag()) && IMPLICIT_FIELDS.contains(&name);
+        let why = (position.is_root && is_implicit).then(|| format!("in top-level {name}"));
+        let below = SchemaPosition { is_implicit, forbids_default: why.as_deref().or(position.forbids_default), ..below };
         is_valid &= walk(&property, compiled.and_then(|schema| schema.property(name)), below, costs);
     }
     for alternative in alternatives(source) {
         is_valid &= walk(&alternative, None, below, costs);
     }
-    let uncorrelated = place.uncorrelated.or((source[LIST_TYPE] != "map").then_some(source));
+    let uncorrelated = position.uncorrelated.or((source[LIST_TYPE] != "map").then_some(source));
     is_valid
         & walk(
             &source.at("items"),

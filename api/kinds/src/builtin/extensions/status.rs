@@ -19,7 +19,7 @@ use crate::{conditions::set_condition, custom::is_established};
 const CLEANUP_FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
 const CLEANING_UP: &str = "InstanceDeletionInProgress";
 
-/// The names in each of the two lists must differ from those of the other CRDs. Each has the reason for its conflict.
+/// No other CRD may use a name from either list. Each name comes with the reason to report for a conflict.
 const NAMES: [&[(&str, &str)]; 2] = [
     &[("plural", "PluralConflict"), ("singular", "SingularConflict"), ("shortNames", "ShortNamesConflict")],
     &[("kind", "KindConflict"), ("listKind", "ListKindConflict")],

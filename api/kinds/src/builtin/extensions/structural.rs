@@ -28,7 +28,6 @@ pub fn validate(root: &Field) {
         validate_implicit_fields(root);
     }
     let metadata = root.at("properties").key("metadata");
-    let has_only = |object: &Value, names: &[&str]| object.entries().all(|(name, _)| names.contains(&name.as_str()));
     if !has_only(&metadata, &["type", "default", "properties"]) || !has_only(&metadata["properties"], &["name", "generateName"]) {
         metadata.forbidden("must not specify anything other than name and generateName, but metadata is implicitly specified");
     }
@@ -37,6 +36,10 @@ pub fn validate(root: &Field) {
     for alternative in alternatives(root) {
         validate_declared(&alternative, root);
     }
+}
+
+fn has_only(object: &Value, names: &[&str]) -> bool {
+    object.entries().all(|(name, _)| names.contains(&name.as_str()))
 }
 
 fn validate_implicit_fields(resource: &Field) {
@@ -75,7 +78,7 @@ fn validate_declared(alternative: &Field, declared: &Field) {
     }
 }
 
-fn validate_declaration(schema: &Field, place: &str) {
+fn validate_declaration(schema: &Field, context: &str) {
     match schema.given("items") {
         Some(items) => validate_declaration(&items, "for specified array items"),
         None if schema["type"] == "array" => schema.at("items").missing("must be specified"),
@@ -92,7 +95,7 @@ fn validate_declaration(schema: &Field, place: &str) {
     if schema[EMBEDDED].flag() {
         validate_embedded(schema);
     } else if !["type", INT_OR_STRING, PRESERVE_UNKNOWN].iter().any(|keyword| schema.has(keyword)) {
-        schema.at("type").missing(format!("must not be empty {place}"));
+        schema.at("type").missing(format!("must not be empty {context}"));
     }
     // These are the two ways to say "integer or string" in plain OpenAPI.
     let is_int_or_string = |list: &&Value| list.is_array() && **list == json!([{ "type": "integer" }, { "type": "string" }]);

@@ -24,7 +24,8 @@ pub fn is_label(name: &str) -> Vec<String> {
 
 /// `old` is null for a new CRD.
 pub fn validate(crd: &Field, old: &Value) {
-    let (spec, versions) = (crd.at("spec"), crd.at("spec.versions"));
+    let spec = crd.at("spec");
+    let versions = crd.at("spec.versions");
     let schemas = schemas_of(crd);
     if !versions.max_items(LIST_LIMIT) {
         return;
@@ -103,7 +104,9 @@ fn validate_parts(spec: &Field) {
         }
     }
     for (subresources, _) in parts(spec, "subresources") {
-        subresources.given("scale").iter().for_each(validate_scale);
+        if let Some(scale) = subresources.given("scale") {
+            validate_scale(&scale);
+        }
     }
     for (columns, _) in parts(spec, "additionalPrinterColumns").iter().filter(|(columns, _)| columns.max_items(LIST_LIMIT)) {
         for column in columns.each() {
@@ -113,7 +116,10 @@ fn validate_parts(spec: &Field) {
     for (fields, versions) in parts(spec, "selectableFields").iter().filter(|(fields, _)| !fields.is_null()) {
         // The first version with an error stands for all.
         let errors_before = fields.error_count();
-        for version in versions.iter().take_while(|_| fields.error_count() == errors_before) {
+        for version in versions.iter() {
+            if fields.error_count() != errors_before {
+                break;
+            }
             validate_selectable(fields, &Schema::of_resource(version.at(SCHEMA)));
         }
     }
@@ -129,15 +135,16 @@ fn validate_json_path(path: &Field) -> bool {
 }
 
 fn validate_scale(scale: &Field) {
-    let check = |path: Field, prefixes: &[&str], place: &str| {
-        if validate_json_path(&path) && !prefixes.iter().any(|prefix| path.text().starts_with(prefix)) {
-            path.invalid(format!("should be a json path under {place}"));
-        }
-    };
-    check(scale.at("specReplicasPath"), &[".spec."], ".spec");
-    check(scale.at("statusReplicasPath"), &[".status."], ".status");
+    validate_scale_path(scale.at("specReplicasPath"), &[".spec."], ".spec");
+    validate_scale_path(scale.at("statusReplicasPath"), &[".status."], ".status");
     if !scale["labelSelectorPath"].is_zero() {
-        check(scale.at("labelSelectorPath"), &[".spec.", ".status."], "either .spec or .status");
+        validate_scale_path(scale.at("labelSelectorPath"), &[".spec.", ".status."], "either .spec or .status");
+    }
+}
+
+fn validate_scale_path(path: Field, prefixes: &[&str], shown_prefixes: &str) {
+    if validate_json_path(&path) && !prefixes.iter().any(|prefix| path.text().starts_with(prefix)) {
+        path.invalid(format!("should be a json path under {shown_prefixes}"));
     }
 }
 

@@ -27,15 +27,16 @@ pub fn kind() -> Kind {
         .columns([
             cells::name(),
             cells::text("AddressType", "addressType"),
-            cells::column("Ports", "Ports of every endpoint.", |slice| {
-                let shown = |port: &Value| port.get("port").map_or_else(|| port["name"].text().to_owned(), Value::to_string);
-                summary(slice["ports"].items().iter().map(shown))
-            }),
+            cells::column("Ports", "Ports of every endpoint.", |slice| summary(slice["ports"].items().iter().map(port_text))),
             cells::column("Endpoints", "Addresses of the endpoints.", |slice| {
                 summary(slice["endpoints"].items().iter().flat_map(|endpoint| endpoint["addresses"].texts()).map(str::to_owned))
             }),
             cells::age(),
         ])
+}
+
+fn port_text(port: &Value) -> String {
+    port.get("port").map_or_else(|| port["name"].text().to_owned(), Value::to_string)
 }
 
 /// Only a version that is no longer served could write this field.

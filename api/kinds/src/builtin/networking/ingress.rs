@@ -88,7 +88,8 @@ fn validate(ingress: &Field, old: Option<&Value>, context: &Context) {
     }
     let class = spec.at("ingressClassName");
     class.optional_syntax(names::is_dns1123_subdomain);
-    match ingress["metadata"]["annotations"].get(CLASS_ANNOTATION).filter(|_| old.is_none()) {
+    let annotated_class = if old.is_none() { ingress["metadata"]["annotations"].get(CLASS_ANNOTATION) } else { None };
+    match annotated_class {
         Some(_) if class.is_null() => {
             ingress.warn(format!("annotation {CLASS_ANNOTATION:?} is deprecated, please use 'spec.ingressClassName' instead"));
         }

@@ -47,7 +47,9 @@ fn validate(policy: &Field, _: Option<&Value>, _: &Context) {
 
 fn validate_ports(ports: &Field) {
     ports.at("protocol").one_of(&["TCP", "UDP", "SCTP"]);
-    ports.given("port").iter().for_each(Field::port);
+    if let Some(port) = ports.given("port") {
+        port.port();
+    }
     let Some(end) = ports.given("endPort") else { return };
     match &ports["port"] {
         Value::Null => end.invalid("may not be specified when `port` is not specified"),
@@ -64,7 +66,9 @@ fn validate_ports(ports: &Field) {
 fn validate_peer(peer: &Field) {
     peer.at("podSelector").label_selector();
     peer.at("namespaceSelector").label_selector();
-    peer.given("ipBlock").iter().for_each(validate_block);
+    if let Some(block) = peer.given("ipBlock") {
+        validate_block(&block);
+    }
     match peer.entries().count() {
         0 => peer.missing("must specify a peer"),
         2.. if peer.has("ipBlock") => peer.forbidden("may not specify both ipBlock and another peer"),

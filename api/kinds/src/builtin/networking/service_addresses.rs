@@ -40,7 +40,11 @@ fn validate_ranges(object: &Field, old: Option<&Value>, _: &Context) {
     }
     match count {
         0 => ranges.missing("at least one CIDR required"),
-        1 | 2 => ranges.each().for_each(|range| range.syntax(ip::is_canonical_cidr)),
+        1 | 2 => {
+            for range in ranges.each() {
+                range.syntax(ip::is_canonical_cidr);
+            }
+        }
         _ => ranges.invalid_value(json!({ "CIDRs": *ranges }), "may only hold up to 2 values"),
     }
     if count == 2 && ranges.texts().all(|range| ip::is_cidr(range).is_empty()) && !ip::is_dual_stack(ranges.texts()) {

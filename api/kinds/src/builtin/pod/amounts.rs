@@ -16,7 +16,7 @@ pub fn is_sidecar(container: &Value) -> bool {
     container["restartPolicy"] == "Always"
 }
 
-/// The `requests` or `limits` of all containers in a pod's spec, without those of the pod itself.
+/// The `requests` or `limits` of all containers in a pod's spec, without the pod-level resources.
 pub fn of_containers(spec: &Value, side: &str) -> Amounts {
     peak(spec, |container| parse(&container["resources"][side]))
 }

@@ -70,8 +70,7 @@ pub fn validate(annotations: &Field, spec: &Field, gates: &FeatureGates) {
             Err(why) => annotations.invalid_value(TOLERATIONS, why),
         }
     }
-    let is_cost = |cost: &str| cost == "0" || !cost.starts_with(['+', '0']) && cost.parse::<i32>().is_ok();
-    if !annotations[DELETION_COST].as_str().is_none_or(is_cost) && gates.is_on(Gate::PodDeletionCost) {
+    if !annotations[DELETION_COST].as_str().is_none_or(is_deletion_cost) && gates.is_on(Gate::PodDeletionCost) {
         annotations.key(DELETION_COST).invalid("must be a 32bit integer");
     }
     for (key, value) in annotations.value().entries().filter(|(key, _)| *key == POD_SECCOMP || key.starts_with(SECCOMP_PREFIX)) {
@@ -90,6 +89,10 @@ pub fn validate(annotations: &Field, spec: &Field, gates: &FeatureGates) {
             value.invalid(format!("invalid AppArmor profile name: {}", *value));
         }
     }
+}
+
+fn is_deletion_cost(cost: &str) -> bool {
+    cost == "0" || !cost.starts_with(['+', '0']) && cost.parse::<i32>().is_ok()
 }
 
 fn parse_tolerations(text: &str) -> Result<Value, String> {
@@ -127,18 +130,23 @@ pub fn validate_profiles(pod: &Field) {
     for container in all_containers(&spec) {
         compare(&container.at(SECCOMP_FIELD), seccomp.remove(container["name"].text()), "seccomp");
     }
-    for container in all_containers(&spec).filter(|_| !is_windows(&spec)) {
-        let inherited = || container.at(APP_ARMOR_FIELD).with(spec.value().at(APP_ARMOR_FIELD));
-        compare(
-            &container.given(APP_ARMOR_FIELD).unwrap_or_else(inherited),
-            app_armor.remove(container["name"].text()),
-            "apparmor",
-        );
+    if !is_windows(&spec) {
+        for container in all_containers(&spec) {
+            let inherited = || container.at(APP_ARMOR_FIELD).with(spec.value().at(APP_ARMOR_FIELD));
+            compare(
+                &container.given(APP_ARMOR_FIELD).unwrap_or_else(inherited),
+                app_armor.remove(container["name"].text()),
+                "apparmor",
+            );
+        }
     }
 }
 
 fn compare(field: &Field, annotation: Option<&str>, mechanism: &str) {
-    let Some(annotated) = annotation.filter(|_| !field.is_null()).map(profile) else { return };
+    if field.is_null() {
+        return;
+    }
+    let Some(annotated) = annotation.map(profile) else { return };
     let mut parts = [("type", "type"), ("localhostProfile", "profile")].into_iter();
     if let Some((name, noun)) = parts.find(|(name, _)| field[name] != annotated[name]) {
         field.at(name).forbidden(format!("{mechanism} {noun} in annotation and field must match"));
@@ -147,10 +155,9 @@ fn compare(field: &Field, annotation: Option<&str>, mechanism: &str) {
 
 /// Gives the containers of a new pod the AppArmor profiles of their annotations (KEP-24).
 pub fn copy_app_armor_to_fields(pod: &mut Value) {
-    let is_valid_name = |name: &str| (1..=APP_ARMOR_NAME_LIMIT_BYTES).contains(&name.len()) && name.trim() == name;
     let mut profiles: BTreeMap<String, String> = by_container(pod.at("metadata.annotations"), APP_ARMOR_PREFIX)
         .into_iter()
-        .filter(|(_, text)| text.strip_prefix("localhost/").is_none_or(is_valid_name))
+        .filter(|(_, text)| text.strip_prefix("localhost/").is_none_or(is_app_armor_name))
         .filter(|(_, text)| {
             ![&Value::Null, pod["spec"].at(APP_ARMOR_FIELD)].contains(&&profile(text)) && !is_windows(&pod["spec"])
         })
@@ -163,6 +170,10 @@ pub fn copy_app_armor_to_fields(pod: &mut Value) {
             }
         }
     }
+}
+
+fn is_app_armor_name(name: &str) -> bool {
+    (1..=APP_ARMOR_NAME_LIMIT_BYTES).contains(&name.len()) && name.trim() == name
 }
 
 pub fn warn(pod: &Field) {

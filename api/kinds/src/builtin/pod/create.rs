@@ -50,25 +50,34 @@ fn count_label_keys(spec: &Field) -> usize {
 fn merge_label_keys(pod: &mut Value, context: &Context) {
     let labels = pod.at("metadata.labels").entries().filter(|(_, value)| names::is_label_value(value.text()).is_empty());
     let labels: Value = labels.map(|(key, value)| (key, value.clone())).collect();
-    let merge = |term: &mut Value| {
-        for (keys, operator) in [("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn")] {
-            let requirement = |key| Some(json!({ "key": key, "operator": operator, "values": [labels.get(key)?] }));
-            let added: Vec<Value> = term[keys].texts().filter(|_| term.has("labelSelector")).filter_map(requirement).collect();
-            for requirement in added {
-                term.push("labelSelector.matchExpressions", requirement);
-            }
-        }
-    };
     let spec = pod.place("spec");
     for path in POD_AFFINITIES {
         let Some(affinity) = spec.at_mut(path) else { continue };
-        affinity.items_mut(REQUIRED).iter_mut().for_each(merge);
+        for term in affinity.items_mut(REQUIRED) {
+            merge_into_selector(&labels, term);
+        }
         for weighted in affinity.items_mut(PREFERRED).iter_mut() {
-            merge(weighted.place("podAffinityTerm"));
+            merge_into_selector(&labels, weighted.place("podAffinityTerm"));
         }
     }
     if context.gates.is_on(Gate::MatchLabelKeysInPodTopologySpreadSelectorMerge) {
-        spec.items_mut("topologySpreadConstraints").iter_mut().for_each(merge);
+        for constraint in spec.items_mut("topologySpreadConstraints") {
+            merge_into_selector(&labels, constraint);
+        }
+    }
+}
+
+/// Adds a requirement to the term's selector for each of its label keys that the pod has.
+fn merge_into_selector(labels: &Value, term: &mut Value) {
+    if !term.has("labelSelector") {
+        return;
+    }
+    for (keys, operator) in [("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn")] {
+        let requirement = |key| Some(json!({ "key": key, "operator": operator, "values": [labels.get(key)?] }));
+        let added: Vec<Value> = term[keys].texts().filter_map(requirement).collect();
+        for requirement in added {
+            term.push("labelSelector.matchExpressions", requirement);
+        }
     }
 }
 

@@ -18,7 +18,6 @@ static LATEST_IMAGE: LazyLock<Regex> = LazyLock::new(|| {
 });
 
 pub fn register(kind: Kind) -> Kind {
-    let file_mode = |source: &mut Value| source.set_default("defaultMode", 0o644);
     kind.defaults(pod)
         .defaults_of("core.v1.PodTemplateSpec", annotations::remove_obsolete)
         .defaults_of("core.v1.PodSpec", spec)
@@ -32,13 +31,17 @@ pub fn register(kind: Kind) -> Kind {
         })
         .defaults_of("core.v1.ObjectFieldSelector", |selector| selector.set_default("apiVersion", "v1"))
         .defaults_of("core.v1.Volume", volume)
-        .defaults_of("core.v1.ConfigMapVolumeSource", file_mode)
-        .defaults_of("core.v1.DownwardAPIVolumeSource", file_mode)
-        .defaults_of("core.v1.ProjectedVolumeSource", file_mode)
-        .defaults_of("core.v1.SecretVolumeSource", file_mode)
+        .defaults_of("core.v1.ConfigMapVolumeSource", set_default_file_mode)
+        .defaults_of("core.v1.DownwardAPIVolumeSource", set_default_file_mode)
+        .defaults_of("core.v1.ProjectedVolumeSource", set_default_file_mode)
+        .defaults_of("core.v1.SecretVolumeSource", set_default_file_mode)
         .defaults_of("core.v1.HostPathVolumeSource", |source| source.set_default("type", ""))
         .defaults_of("core.v1.ImageVolumeSource", |source| pull_policy(source, "pullPolicy", "reference"))
         .defaults_of("core.v1.ServiceAccountTokenProjection", |token| token.set_default("expirationSeconds", 3600))
+}
+
+fn set_default_file_mode(source: &mut Value) {
+    source.set_default("defaultMode", 0o644)
 }
 
 /// The defaults that templates do not get.
@@ -72,7 +75,7 @@ fn request_the_limits(owner: &mut Value, applies_to: fn(&str) -> bool) {
     }
 }
 
-/// The pod's own resources default to those of its containers (KEP-2837).
+/// The pod's own resources default to its containers' resources (KEP-2837).
 fn pod_resources(spec: &mut Value) {
     for (name, amount) in amounts::of_containers(spec, "limits") {
         if name.starts_with(HUGE_PAGES) && ["limits", "requests"].iter().all(|side| spec["resources"][side][&name].is_null()) {

@@ -49,7 +49,9 @@ fn extended_resources(claim: &Field, spec: &Value) {
         }
         claim.at("requestName").syntax_of(request.text(), names::is_dns1123_label);
         if !seen.insert(mapping.value()) {
-            parts.iter().for_each(Field::duplicate);
+            for part in parts {
+                part.duplicate();
+            }
         }
     }
     claim.at("resourceClaimName").required_syntax(names::is_dns1123_subdomain);

@@ -34,26 +34,30 @@ pub fn is_finished(pod: &Value) -> bool {
 /// Keeps the fields that older clients do not know and would remove.
 pub fn prepare(pod: &mut Value, old: &Value) {
     pod.copy_from(old, "metadata.deletionTimestamp");
-    let (status, old) = (pod.place("status"), &old["status"]);
-    let keep = |new: &mut Value, old: &Value, name: &str| {
-        if !new.has(name) {
-            new.copy_from(old, name);
-        }
-    };
-    keep(status, old, "qosClass");
-    keep(status, old, OBSERVED);
+    let status = pod.place("status");
+    let old = &old["status"];
+    keep_if_unset(status, old, "qosClass");
+    keep_if_unset(status, old, OBSERVED);
     let observed = old["conditions"].items().iter().rev().filter(|condition| condition.has(OBSERVED));
     let mut by_type: HashMap<&str, &Value> = observed.map(|condition| (condition["type"].text(), condition)).collect();
     for condition in status.items_mut("conditions") {
         if let Some(old) = by_type.remove(condition["type"].text()) {
-            keep(condition, old, OBSERVED);
+            keep_if_unset(condition, old, OBSERVED);
         }
+    }
+}
+
+fn keep_if_unset(new: &mut Value, old: &Value, name: &str) {
+    if !new.has(name) {
+        new.copy_from(old, name);
     }
 }
 
 pub fn validate(pod: &Field, old: &Value, context: &Context) {
     annotations::validate_update(pod, old, context.gates);
-    let (status, spec, old) = (pod.at("status"), &old["spec"], &old["status"]);
+    let status = pod.at("status");
+    let spec = &old["spec"];
+    let old = &old["status"];
     for condition in status.at("conditions").each() {
         observed_generation(&condition);
         condition.shown_as("Type").syntax_of(condition["type"].text(), names::is_qualified_name);

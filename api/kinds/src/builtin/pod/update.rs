@@ -17,7 +17,8 @@ const UPDATABLE: &str = "`spec.containers[*].image`,`spec.initContainers[*].imag
 
 pub fn validate(pod: &Field, old: &Value, context: &Context) {
     annotations::validate_update(pod, old, context.gates);
-    let (spec, old) = (pod.at("spec"), &old["spec"]);
+    let spec = pod.at("spec");
+    let old = &old["spec"];
     // Finalizers must stay removable, even if the spec was stored under other rules or feature gates.
     if spec.value() == old {
         return;

@@ -100,7 +100,9 @@ fn volume(volume: &Field) {
     for (name, why) in volume.entries().filter_map(|(name, _)| Some((name, sources::deprecation(name)?))) {
         volume.at(if name == "storageos" { "storageOS" } else { name }).warn(why);
     }
-    volume.given("ephemeral.volumeClaimTemplate.spec").iter().for_each(claim_spec::warn);
+    if let Some(claim) = volume.given("ephemeral.volumeClaimTemplate.spec") {
+        claim_spec::warn(&claim);
+    }
 }
 
 fn fractional_bytes(owner: &Field, lists: &[&str]) {

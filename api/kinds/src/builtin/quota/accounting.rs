@@ -146,7 +146,8 @@ pub fn recount(quota: &Value, totals: &BTreeMap<String, Total>) -> Value {
         let in_scope = total.0.iter().filter(|(scopes, _)| scopes.match_quota(quota));
         counted.insert(resource, in_scope.map(|(_, amounts)| amounts).collect());
     }
-    let (mut status, before) = (json!({}), parse(quota.at("status.used")));
+    let mut status = json!({});
+    let before = parse(quota.at("status.used"));
     for (name, hard) in quota.at("spec.hard").entries() {
         status.set_entry("hard", name, hard.clone());
         let sums = consumers_of(name).filter_map(|resource| counted.get(resource));

@@ -133,8 +133,12 @@ fn warn_of_requests_above_limits(quota: &Field) {
     let hard = quota.at("spec.hard");
     let find = |name: String| hard.get(&name).map(|amount| (name, hard.with(amount).quantity()));
     for name in ["cpu", "memory", "ephemeral-storage"] {
-        let request = find(format!("requests.{name}")).or_else(|| find(name.to_owned()).filter(|_| name != "ephemeral-storage"));
-        if let Some(((request_name, request), (limit_name, limit))) = request.zip(find(format!("limits.{name}")))
+        let mut request = find(format!("requests.{name}"));
+        if request.is_none() && name != "ephemeral-storage" {
+            request = find(name.to_owned());
+        }
+        if let Some((request_name, request)) = request
+            && let Some((limit_name, limit)) = find(format!("limits.{name}"))
             && request > limit
         {
             quota.warn(format!("ResourceQuota {request_name} ({request}) should be less than {limit_name} ({limit})"));

@@ -65,7 +65,8 @@ pub fn kind() -> Kind {
 
 /// Fills in `dataSource` from `dataSourceRef`, or the reverse (KEP-1495).
 fn match_data_sources(claim: &mut Value, old: &Value, context: &Context) {
-    let (spec, had_source) = (claim.place("spec"), old.has("spec.dataSourceRef"));
+    let spec = claim.place("spec");
+    let had_source = old.has("spec.dataSourceRef");
     let is_foreign = !spec.at("dataSourceRef.namespace").is_zero();
     // Dropping only the namespace would name another object.
     if is_foreign && !had_source && !context.gates.is_on(Gate::CrossNamespaceVolumeDataSource) {
@@ -85,7 +86,9 @@ fn match_data_sources(claim: &mut Value, old: &Value, context: &Context) {
 }
 
 fn validate_change(claim: &Field, old: &Value) {
-    let (spec, old_spec, is_bound) = (claim.at("spec"), &old["spec"], old.at("status.phase") == "Bound");
+    let spec = claim.at("spec");
+    let old_spec = &old["spec"];
+    let is_bound = old.at("status.phase") == "Bound";
     let annotation = class_annotation(claim);
     let old_annotation = class_annotation(old);
     let class = spec["storageClassName"].as_str();

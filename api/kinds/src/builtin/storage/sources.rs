@@ -170,7 +170,6 @@ fn iscsi(source: &Field, owner: Owner) {
 fn quobyte(source: &Field) {
     let registry = source.at("registry");
     let why = "must be a host:port pair or multiple pairs separated by commas";
-    let is_host = |host: &str| !host.contains([':', '[', ']']) || host.starts_with('[') && host.ends_with(']');
     if registry.is_zero() {
         registry.missing(why);
     } else if source["tenant"].text().len() > 64 {
@@ -182,4 +181,8 @@ fn quobyte(source: &Field) {
         }
     }
     source.at("volume").require();
+}
+
+fn is_host(host: &str) -> bool {
+    !host.contains([':', '[', ']']) || host.starts_with('[') && host.ends_with(']')
 }

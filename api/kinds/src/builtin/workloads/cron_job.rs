@@ -17,11 +17,10 @@ use crate::{
 const NAME_LIMIT_BYTES: usize = 52;
 
 pub fn kind() -> Kind {
-    let suspended = |cron: &Value| if cron.at("spec.suspend").flag() { "True" } else { "False" };
     let columns = [
         cells::text("Schedule", "spec.schedule"),
         cells::text_or("Timezone", "spec.timeZone", NONE),
-        cells::column("Suspend", "Whether new jobs are held back.", suspended).of_type("boolean"),
+        cells::column("Suspend", "Whether new jobs are held back.", suspended_cell).of_type("boolean"),
         cells::column("Active", "The number of running jobs.", |cron| cron.at("status.active").items().len()).of_type("integer"),
         cells::timed("Last Schedule", "Time since the last job was due.", |cron, now| {
             cron["status"].get("lastScheduleTime").map_or_else(|| NONE.to_owned(), |time| cells::since(time, now))
@@ -40,11 +39,17 @@ pub fn kind() -> Kind {
         .columns(replicas::columns(columns, "spec.jobTemplate.spec.template").chain([selector]))
 }
 
+fn suspended_cell(cron: &Value) -> &'static str {
+    if cron.at("spec.suspend").flag() { "True" } else { "False" }
+}
+
 fn validate(cron: &Field, old: Option<&Value>, context: &Context) {
     if !spec_changes(cron, old) {
         return;
     }
-    let (name, spec, job) = (cron.at("metadata.name"), cron.at("spec"), cron.at("spec.jobTemplate.spec"));
+    let name = cron.at("metadata.name");
+    let spec = cron.at("spec");
+    let job = cron.at("spec.jobTemplate.spec");
     replicas::warn_of_name(cron, old);
     spec.at("schedule").required_syntax(schedule::is_schedule);
     spec.at("startingDeadlineSeconds").non_negative();

@@ -63,7 +63,8 @@ fn validate(set: &Field, old: Option<&Value>, context: &Context) {
     if !spec_changes(set, old) {
         return;
     }
-    let (spec, strategy) = (set.at("spec"), set.at("spec.updateStrategy"));
+    let spec = set.at("spec");
+    let strategy = set.at("spec.updateStrategy");
     for old in old.iter() {
         set.immutable(old, &["spec.selector"]);
     }

@@ -1,4 +1,4 @@
-//! Deployment: replaces the pods of one ReplicaSet with those of the next when the template changes.
+//! Deployment: replaces the pods of one ReplicaSet with the pods of the next when the template changes.
 
 use serde_json::Value;
 use trireme_primitives::field::FieldError;

@@ -12,12 +12,6 @@ use crate::{
 };
 
 pub fn kind() -> Kind {
-    let amount = |name, path: &'static str| {
-        cells::column(name, &format!("The value of {path}."), move |budget| match budget.at(path) {
-            Value::Number(number) => number.to_string(),
-            other => other.as_str().unwrap_or("N/A").to_owned(),
-        })
-    };
     Kind::new("policy/v1", "PodDisruptionBudget")
         .put_needs_version()
         .name_rule(names::is_path_segment_name)
@@ -26,11 +20,18 @@ pub fn kind() -> Kind {
         .validate_part(Part::Status, validate_status)
         .columns([
             cells::name(),
-            amount("Min Available", "spec.minAvailable"),
-            amount("Max Unavailable", "spec.maxUnavailable"),
+            amount_column("Min Available", "spec.minAvailable"),
+            amount_column("Max Unavailable", "spec.maxUnavailable"),
             cells::integer("Allowed Disruptions", "status.disruptionsAllowed"),
             cells::age(),
         ])
+}
+
+fn amount_column(name: &str, path: &'static str) -> cells::TableColumn {
+    cells::column(name, &format!("The value of {path}."), move |budget| match budget.at(path) {
+        Value::Number(number) => number.to_string(),
+        other => other.as_str().unwrap_or("N/A").to_owned(),
+    })
 }
 
 fn validate(budget: &Field, _: Option<&Value>, _: &Context) {

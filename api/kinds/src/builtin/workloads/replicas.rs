@@ -60,18 +60,19 @@ pub fn validate_status(object: &Field, old: &Value, _: &Context) {
         "StatefulSet" => &["readyReplicas", "currentReplicas", "updatedReplicas", "availableReplicas"],
         _ => &["fullyLabeledReplicas", "readyReplicas", "availableReplicas"],
     };
-    let at_most = |part: &str, prefix: &str, whole: &str| {
-        if status[part].int() > status[whole].int() {
-            status.at(part).invalid_value(status[part].int(), format!("cannot be greater than {prefix}{whole}"));
-        }
-    };
     for part in parts.iter() {
-        at_most(part, "status.", "replicas");
+        validate_at_most(&status, part, "status.", "replicas");
     }
-    at_most("availableReplicas", if object["kind"] == "StatefulSet" { "status." } else { "" }, "readyReplicas");
+    validate_at_most(&status, "availableReplicas", if object["kind"] == "StatefulSet" { "status." } else { "" }, "readyReplicas");
     let collisions = status.at("collisionCount");
     if collisions.as_i64() < old.at("status.collisionCount").as_i64() {
         collisions.invalid_value(collisions.int(), "cannot be decremented");
+    }
+}
+
+fn validate_at_most(status: &Field, part: &str, prefix: &str, whole: &str) {
+    if status[part].int() > status[whole].int() {
+        status.at(part).invalid_value(status[part].int(), format!("cannot be greater than {prefix}{whole}"));
     }
 }
 

@@ -36,7 +36,8 @@ fn validate(controller: &Field, old: Option<&Value>, context: &Context) {
     if !spec_changes(controller, old) {
         return;
     }
-    let (spec, template) = (controller.at("spec"), controller.at("spec.template"));
+    let spec = controller.at("spec");
+    let template = controller.at("spec.template");
     spec.at("minReadySeconds").non_negative();
     spec.at("selector").require();
     spec.at("replicas").non_negative();

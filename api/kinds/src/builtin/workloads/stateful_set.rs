@@ -56,8 +56,8 @@ fn defaults(spec: &mut Value) {
 }
 
 fn gated_defaults(set: &mut Value, context: &Context) {
-    if let Some(rolling) =
-        set.at_mut("spec.updateStrategy.rollingUpdate").filter(|_| context.gates.is_on(Gate::MaxUnavailableStatefulSet))
+    if context.gates.is_on(Gate::MaxUnavailableStatefulSet)
+        && let Some(rolling) = set.at_mut("spec.updateStrategy.rollingUpdate")
     {
         rolling.set_default("maxUnavailable", 1);
     }
@@ -75,9 +75,11 @@ fn validate(set: &Field, old: Option<&Value>, context: &Context) {
     for policy in spec.each_given(RETENTION) {
         policy.one_of(&["Retain", "Delete"]);
     }
-    for claim in spec.at("volumeClaimTemplates").each().filter(|_| old.is_none()) {
-        claim_spec::validate(&claim.at("spec"));
-        claim_spec::warn(&claim.with(&claim["spec"]));
+    if old.is_none() {
+        for claim in spec.at("volumeClaimTemplates").each() {
+            claim_spec::validate(&claim.at("spec"));
+            claim_spec::warn(&claim.with(&claim["spec"]));
+        }
     }
     spec.all_non_negative(&["replicas", "minReadySeconds", "ordinals.start"]);
     if old.is_none() && !spec["serviceName"].is_zero() {

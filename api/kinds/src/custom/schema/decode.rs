@@ -66,8 +66,8 @@ struct Walk {
 }
 
 impl Schema {
-    /// Prunes and defaults `value` in one pass, and returns the paths of the unknown fields. The pass continues after an error, and
-    /// only the first error is kept. An object from the store or from another version never fails, so that it stays readable.
+    /// Prunes and defaults `value` in one pass, and returns the paths of the unknown fields. The pass continues after an error,
+    /// and only the first error is kept. An object from the store or from another version never fails, so that it stays readable.
     pub fn decode(&self, value: &mut Value, origin: Origin) -> Result<Vec<String>, InvalidObject> {
         let mut walk = Walk { origin, unknown: FieldPaths::default(), error: None, added_bytes: 0, added_nested: 0 };
         walk.value(self, value, Unknown::Prune, &Path::Root);
@@ -181,7 +181,11 @@ impl Walk {
         }
         match normalize(&OBJECT_META, metadata) {
             Ok(_) if self.origin == Origin::Default => {}
-            Ok(unknown) => unknown.iter().for_each(|name| self.unknown.add(&Path::Key(path, name))),
+            Ok(unknown) => {
+                for name in unknown.iter() {
+                    self.unknown.add(&Path::Key(path, name));
+                }
+            }
             Err(error) => {
                 self.fail(metadata, path, &error.0);
                 let is_valid =

@@ -41,21 +41,29 @@ impl Schema {
 
     /// An object that had duplicates before may keep any.
     pub fn validate_lists(&self, new: &Field, old: Option<&Value>) {
-        let errors = |object: &Value| {
-            let findings = Findings::default();
-            self.for_each_below(&findings.root(object), Self::validate_list);
-            findings.into_result().err()
-        };
-        let found = errors(new).filter(|_| old.and_then(errors).is_none());
-        for error in found.into_iter().flatten() {
+        let Some(errors) = self.list_errors(new) else { return };
+        if old.is_some_and(|old| self.list_errors(old).is_some()) {
+            return;
+        }
+        for error in errors {
             new.report(|_| error);
         }
+    }
+
+    fn list_errors(&self, object: &Value) -> Option<Vec<FieldError>> {
+        let findings = Findings::default();
+        self.for_each_below(&findings.root(object), Self::validate_list);
+        findings.into_result().err()
     }
 
     fn validate_list(&self, list: &Field) {
         match &self.list {
             ListSemantics::Atomic => {}
-            ListSemantics::Set => second_occurrences(list.items().iter()).for_each(|position| list.index(position).duplicate()),
+            ListSemantics::Set => {
+                for position in second_occurrences(list.items().iter()) {
+                    list.index(position).duplicate();
+                }
+            }
             ListSemantics::Map(names) => {
                 if let Some(item) = list.each().find(|item| !item.is_object() && !item.is_null()) {
                     return item.invalid("must be an object for an array of list-type map");

@@ -54,7 +54,7 @@ fn is_hex(text: &str, lengths: &[usize]) -> bool {
 }
 
 fn decimal(text: &str) -> Option<u32> {
-    text.parse().ok().filter(|_| !text.starts_with('+'))
+    if text.starts_with('+') { None } else { text.parse().ok() }
 }
 
 /// Leading zeros are allowed.
@@ -80,25 +80,35 @@ fn is_mac(text: &str) -> bool {
 }
 
 fn is_hostname(text: &str) -> bool {
-    let is_allowed = |letter: char| letter.is_alphanumeric() || "-$+<=>^`|~".contains(letter);
-    let is_label = |label: &str| (1..=63).contains(&label.len()) && label.chars().all(is_allowed) && !label.starts_with('-');
     let has_valid_end = match text.rsplit_once('.') {
         Some((_, top)) => top.len() >= 2 && top.chars().all(char::is_alphabetic),
         // In a name without dots, Kubernetes accepts a dash only as the second character.
         None => !text.chars().skip(2).any(|letter| letter == '-'),
     };
-    text.len() <= 255 && text.split('.').all(is_label) && !text.contains("-.") && has_valid_end
+    text.len() <= 255 && text.split('.').all(is_hostname_label) && !text.contains("-.") && has_valid_end
+}
+
+fn is_hostname_label(label: &str) -> bool {
+    (1..=63).contains(&label.len()) && label.chars().all(is_hostname_letter) && !label.starts_with('-')
+}
+
+fn is_hostname_letter(letter: char) -> bool {
+    letter.is_alphanumeric() || "-$+<=>^`|~".contains(letter)
 }
 
 /// `user@host` or `Name <user@host>` (RFC 5322).
 fn is_email(text: &str) -> bool {
     let text = text.trim();
     let address = text.strip_suffix('>').and_then(|text| text.rsplit_once('<')).map_or(text, |(_, address)| address);
-    let is_atom = |atom: &str| !atom.is_empty() && atom.chars().all(|letter| letter > ' ' && !"()<>[]:;@\\,\"".contains(letter));
-    let is_part = |part: &str, open, close| {
-        part.split('.').all(is_atom) || part.len() > 2 && part.starts_with(open) && part.ends_with(close)
-    };
-    address.rsplit_once('@').is_some_and(|(user, host)| is_part(user, '"', '"') && is_part(host, '[', ']'))
+    address.rsplit_once('@').is_some_and(|(user, host)| is_email_part(user, '"', '"') && is_email_part(host, '[', ']'))
+}
+
+fn is_email_part(part: &str, open: char, close: char) -> bool {
+    part.split('.').all(is_email_atom) || part.len() > 2 && part.starts_with(open) && part.ends_with(close)
+}
+
+fn is_email_atom(atom: &str) -> bool {
+    !atom.is_empty() && atom.chars().all(|letter| letter > ' ' && !"()<>[]:;@\\,\"".contains(letter))
 }
 
 fn is_rgb_color(text: &str) -> bool {

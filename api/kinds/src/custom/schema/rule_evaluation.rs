@@ -105,7 +105,9 @@ impl Evaluation {
         }
         let compared = LazyCell::new(|| if old.is_some() { schema.is_unchanged(new, old) } else { is_parent_unchanged() });
         let subject = Subject { old: old.filter(|old| !old.is_null()), is_unchanged: &|| *compared, ..subject };
-        schema.rules.iter().try_for_each(|rule| self.rule(rule, subject))?;
+        for rule in &schema.rules {
+            self.rule(rule, subject)?;
+        }
         for (name, schema, field) in schema.fields(new) {
             self.value(Subject { schema, new: &field, old: old.and_then(|old| old.get(name)), ..subject })?;
         }

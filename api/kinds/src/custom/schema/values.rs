@@ -9,7 +9,7 @@ use trireme_schema::{json::Json, path::Path};
 use super::model::{Count, INTEGER_OR_STRING, Limits, Schema, whole_number};
 use crate::validation::Field;
 
-/// With `allOf` or `required`, the work is the size of the schema times that of the object. A step is the check of one value.
+/// With `allOf` or `required`, the work is the size of the schema times the size of the object. A step is the check of one value.
 const STEPS_LIMIT: usize = 10_000_000;
 /// How much text is read or copied in one step.
 const STEP_BYTES: usize = 4;
@@ -285,7 +285,8 @@ impl Walk {
             if let Some(child) = schema.child(name) {
                 // The old object was converted, so its version and kind always look unchanged.
                 let is_type_field = matches!((path, name.as_str()), (Path::Root, "apiVersion" | "kind"));
-                self.value(child, value, old.filter(|_| !is_type_field).and_then(|old| old.get(name)), &Path::Key(path, name));
+                let old_value = if is_type_field { None } else { old.and_then(|old| old.get(name)) };
+                self.value(child, value, old_value, &Path::Key(path, name));
             } else if schema.allows_other_keys == Some(false) {
                 let why = || format!("{path}.{name} in body is a forbidden property");
                 self.report(|| FieldError::invalid(path.to_string(), name.as_str(), why()));

@@ -1,4 +1,4 @@
-//! The address families of a Service, which depend on those of the cluster.
+//! The address families of a Service, which depend on the cluster's families.
 
 use serde_json::Value;
 use trireme_primitives::{field::FieldError, ip_family::IpFamily};

@@ -34,7 +34,8 @@ pub fn complete(new: &mut Value, old: &Value, context: &Context) {
     if context.part != Part::Main {
         return;
     }
-    let (spec, old) = (new.place("spec"), &old["spec"]);
+    let spec = new.place("spec");
+    let old = &old["spec"];
     keep_allocated(spec, old);
     match_cluster_ips(spec, old);
     drop_unused(spec, old);

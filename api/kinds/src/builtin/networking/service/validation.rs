@@ -124,11 +124,9 @@ fn validate_topology_annotations(service: &Field) {
 }
 
 fn validate_type(spec: &Field) {
-    let forbid =
-        |names: &[&'static str], why| names.iter().filter_map(|name| spec.given(name)).for_each(|field| field.forbidden(why));
     spec.at("type").one_of(&["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"]);
     if !needs_cluster_ip(spec) {
-        forbid(&["clusterIPs", "ipFamilies", "ipFamilyPolicy"], "may not be set for ExternalName services");
+        forbid_fields(spec, &["clusterIPs", "ipFamilies", "ipFamilyPolicy"], "may not be set for ExternalName services");
         let name = spec.at("externalName");
         name.with(&name.text().strip_suffix('.').unwrap_or(name.text()).into()).required_syntax(names::is_dns1123_subdomain);
     } else if !is_headless(spec) {
@@ -139,7 +137,13 @@ fn validate_type(spec: &Field) {
     if is_load_balancer(spec) {
         spec.at("loadBalancerClass").optional_syntax(names::is_qualified_name);
     } else {
-        forbid(&["allocateLoadBalancerNodePorts", "loadBalancerClass"], ONLY_LOAD_BALANCERS);
+        forbid_fields(spec, &["allocateLoadBalancerNodePorts", "loadBalancerClass"], ONLY_LOAD_BALANCERS);
+    }
+}
+
+fn forbid_fields(spec: &Field, names: &[&'static str], why: &str) {
+    for field in names.iter().filter_map(|name| spec.given(name)) {
+        field.forbidden(why);
     }
 }
 

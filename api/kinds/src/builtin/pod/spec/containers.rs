@@ -86,7 +86,11 @@ fn runs_once(container: &Field) {
 }
 
 fn ephemeral(container: &Field, targets: &HashSet<&str>) {
-    container.given("targetContainerName").filter(|name| !targets.contains(name.text())).iter().for_each(Field::not_found);
+    if let Some(name) = container.given("targetContainerName")
+        && !targets.contains(name.text())
+    {
+        name.not_found();
+    }
     // `resources` is always written.
     let names = NOT_FOR_EPHEMERAL.iter().filter(|name| **name != "resources" || !container["resources"].is_zero());
     let sub_paths = container.at("volumeMounts").each().flat_map(|mount| mount.each_given(&["subPath", "subPathExpr"]));

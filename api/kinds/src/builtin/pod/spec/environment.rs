@@ -57,7 +57,9 @@ fn value_source(source: &Field) {
     for selector in source.given("fieldRef").iter() {
         pod_field(selector, VARIABLE_FIELDS);
     }
-    source.given("resourceFieldRef").iter().for_each(resource_field);
+    if let Some(reference) = source.given("resourceFieldRef") {
+        resource_field(&reference);
+    }
     for selector in source.each_given(&["configMapKeyRef", "secretKeyRef"]) {
         selector.at("name").syntax(names::is_dns1123_subdomain);
         selector.at("key").required_syntax(names::is_config_map_key);

@@ -81,8 +81,12 @@ fn validate(spec: &Field, pod_name: Option<&str>, gates: &FeatureGates) {
     for policy in spec.given("preemptionPolicy").iter() {
         policy.required_one_of(&["PreemptLowerPriority", "Never"]);
     }
-    spec.given("overhead").iter().for_each(Field::overhead);
+    if let Some(overhead) = spec.given("overhead") {
+        overhead.overhead();
+    }
     os::validate(spec);
-    spec.given("schedulingGroup").iter().for_each(scheduling::group);
+    if let Some(group) = spec.given("schedulingGroup") {
+        scheduling::group(&group);
+    }
     environment::file_volumes(spec, &scope);
 }

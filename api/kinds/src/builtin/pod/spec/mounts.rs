@@ -53,11 +53,15 @@ fn mounts(list: &Field, container: &Value, scope: &Scope) {
         required_once(&path, &mut paths);
         not_a_device(&name, &path);
         let without_index = list.with(mount.value());
-        without_index.given("subPath").iter().for_each(Field::descending_path);
+        if let Some(path) = without_index.given("subPath") {
+            path.descending_path();
+        }
         if mount.has("subPath") && mount.has("subPathExpr") {
             mount.at("subPathExpr").invalid("subPathExpr and subPath are mutually exclusive");
         }
-        without_index.given("subPathExpr").iter().for_each(Field::descending_path);
+        if let Some(path) = without_index.given("subPathExpr") {
+            path.descending_path();
+        }
         mount_modes(&without_index, container);
     }
 }

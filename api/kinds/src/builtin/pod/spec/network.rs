@@ -25,7 +25,9 @@ pub fn ports(ports: &Field) {
         if number.require() {
             number.port();
         }
-        port.given("hostPort").iter().for_each(Field::port);
+        if let Some(host_port) = port.given("hostPort") {
+            host_port.port();
+        }
         port.at("protocol").one_of(&["SCTP", "TCP", "UDP"]);
     }
 }
@@ -63,23 +65,24 @@ pub fn dns(spec: &Field) {
         }
         _ => {}
     }
-    let at_most = |list: &Field, count: usize, limit: usize, unit: &str| {
-        if count > limit {
-            list.invalid(format!("must not have more than {limit} {unit}"));
-        }
-    };
-    at_most(&servers, servers.items().len(), 3, "nameservers");
+    validate_at_most(&servers, servers.items().len(), 3, "nameservers");
     for server in servers.each() {
         server.ip();
     }
-    at_most(&searches, searches.items().len(), 32, "search paths");
+    validate_at_most(&searches, searches.items().len(), 32, "search paths");
     let length = searches.texts().map(|domain| domain.len() + 1).sum::<usize>().saturating_sub(1);
-    at_most(&searches, length, 2048, "characters (including spaces) in the search list");
+    validate_at_most(&searches, length, 2048, "characters (including spaces) in the search list");
     for domain in searches.each().filter(|domain| domain.text() != ".") {
         search_domain(&domain);
     }
     for option in config.at("options").each().filter(|option| !option.has("name")) {
         option.missing("must not be empty");
+    }
+}
+
+fn validate_at_most(list: &Field, count: usize, limit: usize, unit: &str) {
+    if count > limit {
+        list.invalid(format!("must not have more than {limit} {unit}"));
     }
 }
 

@@ -21,7 +21,9 @@ pub fn pod_affinity_terms<'a>(spec: &Field<'a>) -> impl Iterator<Item = Field<'a
 
 pub fn affinity(spec: &Field) {
     if let Some(nodes) = spec.given("affinity.nodeAffinity") {
-        nodes.given(REQUIRED).iter().for_each(Field::node_selector);
+        if let Some(selector) = nodes.given(REQUIRED) {
+            selector.node_selector();
+        }
         // An invalid label value in a preference only gets a warning.
         preferences(&nodes, |term| term.at("preference").node_selector_term(|_| Vec::new()));
     }
@@ -59,7 +61,11 @@ fn label_keys(term: &Field) {
     for keys in term.each_given(&["matchLabelKeys", "mismatchLabelKeys"]) {
         match selector {
             Value::Null => keys.forbidden("must not be specified when labelSelector is not set"),
-            _ => keys.each().for_each(|key| key.syntax(names::is_qualified_name)),
+            _ => {
+                for key in keys.each() {
+                    key.syntax(names::is_qualified_name);
+                }
+            }
         }
     }
     // A pod's selector has each key once already, because the keys were merged into it.
@@ -79,17 +85,16 @@ pub fn spread(constraints: &Field) {
     let identity =
         |constraint: &Value| format!("{{{}, {}}}", constraint["topologyKey"].text(), constraint["whenUnsatisfiable"].text());
     let last: HashMap<String, usize> = constraints.items().iter().map(identity).zip(0..).collect();
-    let positive = |number: &Field| number.not_below(1, "must be greater than zero");
     for (position, constraint) in constraints.each().enumerate() {
         let action = constraint.at("whenUnsatisfiable");
-        positive(&constraint.at("maxSkew"));
+        validate_positive(&constraint.at("maxSkew"));
         constraint.at("topologyKey").require_because("can not be empty");
         action.one_of(&["DoNotSchedule", "ScheduleAnyway"]);
         if last.get(&identity(&constraint)) != Some(&position) {
             constraint.shown_as("{topologyKey, whenUnsatisfiable}").with(&identity(&constraint).into()).duplicate();
         }
         if let Some(domains) = constraint.given("minDomains") {
-            positive(&domains);
+            validate_positive(&domains);
             if action.text() != "DoNotSchedule" {
                 domains.invalid(format!("can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {}", action.text()));
             }
@@ -100,6 +105,10 @@ pub fn spread(constraints: &Field) {
         label_keys(&constraint);
         constraint.at("labelSelector").label_selector();
     }
+}
+
+fn validate_positive(number: &Field) {
+    number.not_below(1, "must be greater than zero")
 }
 
 pub fn gates(gates: &Field) {

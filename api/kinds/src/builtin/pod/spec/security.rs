@@ -37,9 +37,15 @@ pub fn of_pod(spec: &Field, gates: &FeatureGates) {
     }
     sysctls(&context.at("sysctls"), spec);
     context.at("fsGroupChangePolicy").optional_one_of(&["Always", "OnRootMismatch"]);
-    context.given("seccompProfile").iter().for_each(seccomp);
-    context.given("windowsOptions").iter().for_each(os::windows_options);
-    context.given("appArmorProfile").iter().for_each(app_armor);
+    if let Some(profile) = context.given("seccompProfile") {
+        seccomp(&profile);
+    }
+    if let Some(options) = context.given("windowsOptions") {
+        os::windows_options(&options);
+    }
+    if let Some(profile) = context.given("appArmorProfile") {
+        app_armor(&profile);
+    }
     context.at("supplementalGroupsPolicy").optional_one_of(&["Merge", "Strict"]);
     if let Some(policy) = context.given("seLinuxChangePolicy") {
         policy.one_of(if gates.is_on(Gate::SELinuxMount) { &["MountOption", "Recursive"] } else { &["Recursive"] });
@@ -52,7 +58,9 @@ pub fn of_container(context: &Field, spec: &Value) {
     if context["procMount"] == "Unmasked" && spec["hostUsers"] != false {
         context.at("procMount").invalid("`hostUsers` must be false to use `Unmasked`");
     }
-    context.given("seccompProfile").iter().for_each(seccomp);
+    if let Some(profile) = context.given("seccompProfile") {
+        seccomp(&profile);
+    }
     if context["allowPrivilegeEscalation"] == false {
         if context["privileged"].flag() {
             context.invalid("cannot set `allowPrivilegeEscalation` to false and `privileged` to true");
@@ -61,8 +69,12 @@ pub fn of_container(context: &Field, spec: &Value) {
             context.invalid("cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN");
         }
     }
-    context.given("windowsOptions").iter().for_each(os::windows_options);
-    context.given("appArmorProfile").iter().for_each(app_armor);
+    if let Some(options) = context.given("windowsOptions") {
+        os::windows_options(&options);
+    }
+    if let Some(profile) = context.given("appArmorProfile") {
+        app_armor(&profile);
+    }
 }
 
 fn sysctls(sysctls: &Field, spec: &Value) {
@@ -119,7 +131,7 @@ pub fn user_namespace(spec: &Field, gates: &FeatureGates) {
     if spec["hostUsers"] != false {
         return;
     }
-    let network = spec.given("hostNetwork").filter(|_| !gates.is_on(Gate::UserNamespacesHostNetworkSupport));
+    let network = if gates.is_on(Gate::UserNamespacesHostNetworkSupport) { None } else { spec.given("hostNetwork") };
     let [processes, ipc] =
         [("hostPID", "HostPID"), ("hostIPC", "HostIPC")].map(|(name, shown)| spec.has(name).then(|| spec.at(shown)));
     let devices = all_containers(spec).map(|container| container.given("volumeDevices"));

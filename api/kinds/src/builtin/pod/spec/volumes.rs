@@ -36,8 +36,12 @@ pub fn validate<'a>(volumes: &Field<'a>, pod_name: Option<&str>) -> HashMap<&'a 
         if sources::iscsi_name_is_too_long(&volume["iscsi"], name.text()) {
             name.invalid(sources::ISCSI_NAME_TOO_LONG);
         }
-        if let Some(claim) = created_claim(&volume).filter(|_| !name.is_zero()) {
-            names::is_dns1123_subdomain(&claim).iter().for_each(|why| name.invalid(format!("PVC name {claim:?}: {why}")));
+        if let Some(claim) = created_claim(&volume)
+            && !name.is_zero()
+        {
+            for why in names::is_dns1123_subdomain(&claim).iter() {
+                name.invalid(format!("PVC name {claim:?}: {why}"));
+            }
         }
         name.required_syntax(names::is_dns1123_label);
         if valid.contains_key(name.text()) {

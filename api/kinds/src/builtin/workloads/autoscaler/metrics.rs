@@ -96,7 +96,9 @@ fn validate_source(source: &Field, field: &str) {
     if let Some(metric) = named("metric.name", "must specify a metric name") {
         metric.syntax(names::is_path_segment_name);
     }
-    if let Some(resource) = named("name", "must specify a resource name").filter(|_| field == "containerResource") {
+    if let Some(resource) = named("name", "must specify a resource name")
+        && field == "containerResource"
+    {
         resource.syntax(resources::is_container_resource_name);
     }
     if let Some(container) = named("container", "must specify a container") {

@@ -15,9 +15,6 @@ use crate::{
 };
 
 pub fn kind() -> Kind {
-    let reference = |scaler: &Value| {
-        format!("{}/{}", scaler.at("spec.scaleTargetRef.kind").text(), scaler.at("spec.scaleTargetRef.name").text())
-    };
     Kind::new("autoscaling/v2", "HorizontalPodAutoscaler")
         .version("autoscaling/v1", v1::to_v2, v1::from_v2, &[])
         .defaults(set_defaults)
@@ -28,7 +25,7 @@ pub fn kind() -> Kind {
         })
         .columns([
             cells::name(),
-            cells::column("Reference", "The workload that is scaled.", reference),
+            cells::column("Reference", "The workload that is scaled.", reference_cell),
             cells::column("Targets", "The current and the wanted value of the metrics.", metrics::cell),
             cells::column("MinPods", "The value of spec.minReplicas.", |scaler| scaler.at("spec.minReplicas").to_string()),
             cells::integer("MaxPods", "spec.maxReplicas").of_type("string"),
@@ -37,18 +34,25 @@ pub fn kind() -> Kind {
         ])
 }
 
+fn reference_cell(scaler: &Value) -> String {
+    format!("{}/{}", scaler.at("spec.scaleTargetRef.kind").text(), scaler.at("spec.scaleTargetRef.name").text())
+}
+
 fn set_defaults(scaler: &mut Value) {
     v1::remove_annotations(scaler);
     scaler.set_default("spec.minReplicas", 1);
     scaler.set_default("spec.metrics", [metrics::cpu_target(80)]);
     if let Some(behavior) = scaler.at_mut("spec.behavior") {
-        let policy = |unit: &str, value: u32| json!({ "type": unit, "value": value, "periodSeconds": 15 });
         behavior.set_default("scaleUp.stabilizationWindowSeconds", 0);
         behavior.set_default("scaleUp.selectPolicy", "Max");
-        behavior.set_default("scaleUp.policies", [policy("Pods", 4), policy("Percent", 100)]);
+        behavior.set_default("scaleUp.policies", [scaling_policy("Pods", 4), scaling_policy("Percent", 100)]);
         behavior.set_default("scaleDown.selectPolicy", "Max");
-        behavior.set_default("scaleDown.policies", [policy("Percent", 100)]);
+        behavior.set_default("scaleDown.policies", [scaling_policy("Percent", 100)]);
     }
+}
+
+fn scaling_policy(unit: &str, value: u32) -> Value {
+    json!({ "type": unit, "value": value, "periodSeconds": 15 })
 }
 
 fn validate(scaler: &Field, old: Option<&Value>, context: &Context) {

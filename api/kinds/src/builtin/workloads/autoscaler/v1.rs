@@ -127,7 +127,7 @@ fn complete_target(target: &mut Value, source: &str) {
 
 fn cpu_percent(metric: &Value, values: &str) -> Option<i64> {
     let is_cpu = metric["type"] == "Resource" && metric.at("resource.name") == "cpu";
-    metric["resource"][values]["averageUtilization"].as_i64().filter(|_| is_cpu)
+    if is_cpu { metric["resource"][values]["averageUtilization"].as_i64() } else { None }
 }
 
 fn annotation(scaler: &Value, name: &str) -> Option<Value> {
@@ -207,15 +207,16 @@ fn with_go_names(rules: &Value) -> String {
 }
 
 fn with_json_names(value: Value) -> Value {
-    let rename = |(mut name, value): (String, Value)| {
-        if let Some(first) = name.get_mut(..1) {
-            first.make_ascii_lowercase();
-        }
-        (name, with_json_names(value))
-    };
     match value {
-        Value::Object(fields) => fields.into_iter().map(rename).collect(),
+        Value::Object(fields) => fields.into_iter().map(with_json_name).collect(),
         Value::Array(items) => items.into_iter().map(with_json_names).collect(),
         scalar => scalar,
     }
+}
+
+fn with_json_name((mut name, value): (String, Value)) -> (String, Value) {
+    if let Some(first) = name.get_mut(..1) {
+        first.make_ascii_lowercase();
+    }
+    (name, with_json_names(value))
 }

@@ -74,7 +74,7 @@ fn prepare_create(job: &mut Value, _: &Context) {
     inherit_labels(job);
 }
 
-/// A job without labels gets those of its pods. This is not among the defaults, because it includes the generated ones.
+/// A job without labels gets its pods' labels. This is not among the defaults, because it includes the generated labels.
 fn inherit_labels(job: &mut Value) {
     if !job.has("metadata.labels") && job.has(POD_LABELS) {
         job.set("metadata.labels", job.at(POD_LABELS).clone());
@@ -85,7 +85,8 @@ fn validate(job: &Field, old: Option<&Value>, context: &Context) {
     if !spec_changes(job, old) {
         return;
     }
-    let (spec, selector) = (job.at("spec"), job.at("spec.selector"));
+    let spec = job.at("spec");
+    let selector = job.at("spec.selector");
     if !spec["manualSelector"].flag() && !selector.is_null() {
         validate_generated_labels(job);
     }

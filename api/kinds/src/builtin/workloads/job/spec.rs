@@ -60,18 +60,13 @@ pub fn validate(spec: &Field, context: &Context) {
 
 fn validate_indexed(spec: &Field) {
     let [completions, parallelism, failures] = ["completions", "parallelism", "maxFailedIndexes"].map(|name| spec.at(name));
-    let at_most = |count: &Field, limit: i64, when: &str| {
-        if count.int() > limit {
-            count.invalid(format!("must be less than or equal to {limit}{when}"));
-        }
-    };
     if completions.is_null() {
         completions.missing("when completion mode is Indexed");
     } else if failures.as_i64() > completions.as_i64() {
         failures.invalid("must be less than or equal to completions");
     }
-    at_most(&parallelism, INDEXES_LIMIT, " when completion mode is Indexed");
-    at_most(&failures, INDEXES_LIMIT, "");
+    validate_at_most(&parallelism, INDEXES_LIMIT, " when completion mode is Indexed");
+    validate_at_most(&failures, INDEXES_LIMIT, "");
     if completions.int() <= INDEXES_LIMIT {
         return;
     }
@@ -81,12 +76,18 @@ fn validate_indexed(spec: &Field) {
         }
         let when = format!(" when completions are above {INDEXES_LIMIT} and used with backoff limit per index");
         for count in [parallelism, failures].iter() {
-            at_most(count, LARGE_JOB_INDEXES_LIMIT, &when);
+            validate_at_most(count, LARGE_JOB_INDEXES_LIMIT, &when);
         }
     } else if parallelism.int() > LARGE_JOB_INDEXES_LIMIT {
         spec.warn(
             "In Indexed Jobs with a number of completions higher than 10^5 and a parallelism higher than 10^4, Kubernetes might \
              not be able to track completedIndexes when a big number of indexes fail",
         );
+    }
+}
+
+fn validate_at_most(count: &Field, limit: i64, when: &str) {
+    if count.int() > limit {
+        count.invalid(format!("must be less than or equal to {limit}{when}"));
     }
 }
