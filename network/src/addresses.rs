@@ -1,4 +1,4 @@
-//! The addresses of interfaces: the node's own, and those of Services for which this node answers.
+//! The addresses of interfaces: the node's own addresses, and the Service addresses that this node announces.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
@@ -12,8 +12,8 @@ use trireme_primitives::ip_cidr::IpCidr;
 
 use super::netlink::{ignore, netlink};
 
-/// Marks the addresses of Services, so that an agent that restarts finds them. They have no route, so the metric has no other effect.
-/// Labels exist only for IPv4.
+/// Marks the addresses of Services, so that an agent that restarts finds them. They have no route, so the metric has no other
+/// effect. Labels exist only for IPv4.
 const SERVICE_MARK: AddressAttribute = AddressAttribute::RoutePriority(8484);
 /// Marks the address that the masters share.
 const SHARED_MARK: AddressAttribute = AddressAttribute::RoutePriority(8485);
@@ -38,10 +38,7 @@ pub struct NodeAddress {
 /// The addresses of the node itself, except those that are valid on one link only.
 pub async fn of_node(handle: &Handle) -> Result<Vec<NodeAddress>, NetworkError> {
     let messages = list(handle).await?;
-    let is_own = |message: &&AddressMessage| {
-        [SERVICE_MARK, SHARED_MARK, GATEWAY_MARK, PROBE_MARK].iter().all(|mark| !message.attributes.contains(mark))
-    };
-    let own = messages.iter().filter(is_own).filter_map(|message| {
+    let own = messages.iter().filter(|message| !is_added_by_trireme(message)).filter_map(|message| {
         let address = address_of(message).filter(|address| !is_link_local(*address))?;
         let subnet = IpCidr::new(address, message.header.prefix_len)?;
         // For IPv6, `Secondary` means temporary.
@@ -63,7 +60,7 @@ pub async fn add_for_service(handle: &Handle, interface: u32, address: IpAddr) -
     adding.await.or_else(ignore(&[libc::EEXIST])).map_err(netlink(format!("cannot add the address {address}")))
 }
 
-/// Lets the kernel answer for the masters' shared address during the next seconds.
+/// Lets the kernel answer for the masters' virtual IP during the next seconds.
 pub async fn add_shared(handle: &Handle, interface: u32, address: IpAddr, seconds: u32) -> Result<(), NetworkError> {
     let adding = add_marked(handle, interface, address, SHARED_MARK, seconds).replace().execute();
     adding.await.map_err(netlink(format!("cannot add the address {address}")))
@@ -142,10 +139,13 @@ async fn list(handle: &Handle) -> Result<Vec<AddressMessage>, NetworkError> {
 }
 
 fn service_address(message: &AddressMessage, interface: u32) -> Option<IpAddr> {
-    address_of(message).filter(|_| message.header.index == interface && message.attributes.contains(&SERVICE_MARK))
+    if message.header.index != interface || !message.attributes.contains(&SERVICE_MARK) {
+        return None;
+    }
+    address_of(message)
 }
 
-/// The address that the interface itself has. On a point-to-point link, `Address` is that of the other end.
+/// The address that the interface itself has. On a point-to-point link, the attribute `Address` names the peer.
 fn address_of(message: &AddressMessage) -> Option<IpAddr> {
     let mut found = None;
     for attribute in &message.attributes {
@@ -163,4 +163,8 @@ fn is_link_local(address: IpAddr) -> bool {
         IpAddr::V4(address) => address.is_link_local(),
         IpAddr::V6(address) => address.is_unicast_link_local(),
     }
+}
+
+fn is_added_by_trireme(message: &AddressMessage) -> bool {
+    [SERVICE_MARK, SHARED_MARK, GATEWAY_MARK, PROBE_MARK].iter().any(|mark| message.attributes.contains(mark))
 }

@@ -5,7 +5,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,
     net::IpAddr,
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
 use trireme_containers::{files::write_unsynced, network::NetworkError};
@@ -27,16 +27,7 @@ const RESERVED: u128 = 2;
 impl AddressAllocator {
     pub fn open(dir: PathBuf) -> Result<AddressAllocator, NetworkError> {
         let mut owners = BTreeMap::new();
-        let mut read = || -> io::Result<()> {
-            fs::create_dir_all(&dir)?;
-            for entry in fs::read_dir(&dir)? {
-                let entry = entry?;
-                let Some(address) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else { continue };
-                owners.insert(address, fs::read_to_string(entry.path())?);
-            }
-            Ok(())
-        };
-        read().map_err(NetworkError::io(format!("cannot read {}", dir.display())))?;
+        read_owners(&dir, &mut owners).map_err(NetworkError::io(format!("cannot read {}", dir.display())))?;
         Ok(AddressAllocator { dir, owners, last: BTreeMap::new() })
     }
 
@@ -99,6 +90,17 @@ impl AddressAllocator {
         }
         Ok(())
     }
+}
+
+/// Reads the allocations from `dir`: each file is named after an address, and contains its owner. Creates `dir` if it is missing.
+fn read_owners(dir: &Path, owners: &mut BTreeMap<IpAddr, String>) -> io::Result<()> {
+    fs::create_dir_all(dir)?;
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        let Some(address) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else { continue };
+        owners.insert(address, fs::read_to_string(entry.path())?);
+    }
+    Ok(())
 }
 
 #[cfg(test)]

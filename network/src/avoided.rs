@@ -17,7 +17,7 @@ pub enum Reach {
     Silent,
 }
 
-/// Some nodes, by their names, and by their addresses and those of their pods.
+/// A set of nodes, which can be looked up by a node's name, by its address, or by the address of one of its pods.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeSet {
     pub names: BTreeSet<String>,
@@ -67,10 +67,10 @@ impl Avoided {
         }
     }
 
-    /// The worst reach that still gets connections, given those of a Service's ready endpoints. `None` if there are none.
+    /// The worst reach that still gets connections, given the reach of each ready endpoint of a Service. `None` if it has none.
     ///
-    /// Traffic leaves an evacuated zone only if at least half of the endpoints are elsewhere, so that no pod gets more than twice its
-    /// load. That does not apply to the clients of one zone that keep to its pods, because they are only a part of the load.
+    /// Traffic leaves an evacuated zone only if at least half of the endpoints are elsewhere, so that no pod gets more than twice
+    /// its load. That does not apply to the clients of one zone that keep to its pods, because they are only a part of the load.
     pub fn worst_useful_reach(&self, reaches: impl Iterator<Item = Reach>) -> Option<Reach> {
         let mut best: Option<Reach> = None;
         let mut good = 0_usize;

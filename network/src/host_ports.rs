@@ -240,7 +240,9 @@ mod tests {
     #[test]
     fn unsupported_protocols_and_addresses_are_refused() {
         let pod = ["10.244.1.5".parse().unwrap()];
-        assert!(forwarded_ports(&mapping("QUIC", None, 1), &pod).is_err());
-        assert!(forwarded_ports(&mapping("TCP", Some("2001:db8::1"), 1), &pod).is_err());
+        let protocol = forwarded_ports(&mapping("QUIC", None, 1), &pod);
+        assert!(matches!(protocol, Err(NetworkError::Invalid(message)) if message.contains("is not a port protocol")));
+        let address = forwarded_ports(&mapping("TCP", Some("2001:db8::1"), 1), &pod);
+        assert!(matches!(address, Err(NetworkError::Invalid(message)) if message.contains("no address of this IP version")));
     }
 }

@@ -17,7 +17,7 @@
 //! - **Invariant**: a pod cannot send from an address that is not its own.
 //! - **Invariant**: no container of a pod runs before the network policies that are older than the pod are in force for it.
 //! - **Invariant**: an agent that restarts changes no interface, route or rule that is already right.
-//! - **Invariant**: packets between pods on nodes that encrypt never leave a node unencrypted, also while the interface for
+//! - **Invariant**: packets between pods on nodes that encrypt never leave a node unencrypted, even while the interface for
 //!   encryption is missing.
 //!
 //! # Services and DNS

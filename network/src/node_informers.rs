@@ -10,7 +10,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use trireme_controlloop::Informers;
 use trireme_placement::zones::{Drill, Evacuation};
 
-/// The informers for all parts of a node. Those of the kinds below share the node feed, and have only the fields in
+/// The informers for all parts of a node. The kinds below come from the shared node feed, and have only the fields in
 /// `api/server/src/node_feed/projection.rs`.
 pub fn node_informers(client: Client, shutdown: CancellationToken, seed: u64) -> Informers {
     let informers = Informers::new(client, TaskTracker::new(), shutdown, seed);

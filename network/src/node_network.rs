@@ -206,6 +206,9 @@ impl NodeNetwork {
     }
 
     /// Sets the routes to all pods, once the other nodes are known.
+    ///
+    /// Sets up the tunnel and the encrypted interfaces first, because routes refer to them. Then collects all wanted routes and
+    /// applies them in one pass, which also removes Trireme's other routes.
     async fn configure_routes(&self, state: &PodNetworkState, Kernel { netlink, uplink }: &Kernel) -> Result<(), NetworkError> {
         let Some(peers) = &state.peers else { return Ok(()) };
         let handle = &netlink.handle;
@@ -220,7 +223,7 @@ impl NodeNetwork {
             wanted.extend(encryption.apply(handle, uplink, &encrypted, self.config.nat).await?);
         }
         let has_tunnel = tunnel.is_some() || self.encryption.is_some();
-        let tunnelled = state.ranges.iter().copied().filter(|_| has_tunnel).collect();
+        let tunnelled = if has_tunnel { state.ranges.iter().copied().collect() } else { BTreeSet::new() };
         tunnel::set_rules(handle, &tunnelled).await?;
         wanted.extend(state.ranges.iter().map(|range| Route::new(*range, NextHop::Nowhere, None)));
         wanted.extend(uplink.routes_without_default(handle, &state.service_ranges).await?);
@@ -252,6 +255,8 @@ impl NodeNetwork {
         Ok(Some(index))
     }
 
+    /// Brings the pod network's nftables rules up to date, and lets forwarded packets through the machine's firewall. A missing
+    /// `nft` program and a failure to open the firewall only cause warnings.
     async fn apply_packet_rules(&self, state: &mut PodNetworkState, uplink: &Uplink) -> Result<(), NetworkError> {
         // While the other nodes are unknown, the rules of an earlier process are better than new ones.
         if state.peers.is_none() && packet_rules::exist().await {
@@ -371,10 +376,11 @@ impl PodNetwork for NodeNetwork {
         let netlink = Netlink::open()?;
         let name = interface_name(&attachment.sandbox_id);
         let interface = interfaces::find(&netlink.handle, &name).await?;
-        let Some(namespace) = attachment.namespace.clone().filter(|_| interface.is_some_and(|found| found.bridge.is_some()))
-        else {
+        let is_on_bridge = interface.is_some_and(|found| found.bridge.is_some());
+        if !is_on_bridge {
             return Ok(());
-        };
+        }
+        let Some(namespace) = attachment.namespace.clone() else { return Ok(()) };
         let uplink = Uplink::find(&netlink.handle, self.config.node_address).await?;
         self.configure_pod(&netlink.handle, &uplink, &name, namespace, &addresses).await
     }
@@ -399,8 +405,7 @@ impl PodNetwork for NodeNetwork {
         let netlink = Netlink::open()?;
         let kept: BTreeSet<String> = sandbox_ids.iter().flat_map(|id| interface_names(id)).collect();
         let interfaces = interfaces::list(&netlink.handle).await?;
-        let is_of_pod = |name: &str| name.starts_with(VETH_PREFIX) || name.starts_with(DETOUR_PREFIX);
-        for name in interfaces.keys().filter(|name| is_of_pod(name) && !kept.contains(*name)) {
+        for name in interfaces.keys().filter(|name| is_pod_interface(name) && !kept.contains(*name)) {
             interfaces::delete(&netlink.handle, name).await?;
         }
         state.host_ports.withdraw(|id| !sandbox_ids.contains(id)).await?;
@@ -466,4 +471,8 @@ fn detour_name(sandbox_id: &str) -> String {
 /// All interfaces that a pod can have on the node.
 fn interface_names(sandbox_id: &str) -> [String; 2] {
     [interface_name(sandbox_id), detour_name(sandbox_id)]
+}
+
+fn is_pod_interface(name: &str) -> bool {
+    name.starts_with(VETH_PREFIX) || name.starts_with(DETOUR_PREFIX)
 }

@@ -23,7 +23,10 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// How often the network is compared with what it should be, in case another program has changed it.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Keeps the routes to the pods of other nodes until `shutdown`. While no master answers, they stay as they are.
+/// Keeps the routes to the pods of other nodes until `shutdown`. While no master responds, the routes stay as they are.
+///
+/// A change of the peers is applied at once, except after a failure, when the next attempt waits for [`RETRY_DELAY`]. Without
+/// changes, the network is repaired every [`REPAIR_INTERVAL`].
 pub async fn follow_nodes(nodes: Arc<Informer<Node>>, own_name: String, network: Arc<NodeNetwork>, shutdown: CancellationToken) {
     let (peers, mut changes) = watch::channel(BTreeMap::new());
     nodes.on_change(move |change| {
@@ -75,7 +78,10 @@ fn peer(node: &Node) -> Option<Peer> {
     addresses.dedup_by_key(|address| address.is_ipv6());
     let annotation = node.metadata.annotations.as_ref().and_then(|annotations| annotations.get(ENCRYPTION_KEY));
     let encryption_key = annotation.and_then(|key| PublicKey::parse(key));
-    (!pod_cidrs.is_empty() && !addresses.is_empty()).then_some(Peer { pod_cidrs, addresses, encryption_key })
+    if pod_cidrs.is_empty() || addresses.is_empty() {
+        return None;
+    }
+    Some(Peer { pod_cidrs, addresses, encryption_key })
 }
 
 #[cfg(test)]

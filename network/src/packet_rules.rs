@@ -80,7 +80,7 @@ pub async fn remove() -> Result<(), NetworkError> {
     nft::run(&deletion()).await.map(drop)
 }
 
-/// Works also if there are no rules.
+/// The script succeeds even if there are no rules.
 fn deletion() -> String {
     format!("add table inet {TABLE}\ndelete table inet {TABLE}\nadd table ip {TABLE}\ndelete table ip {TABLE}\n")
 }
@@ -144,7 +144,7 @@ fn rules(wanted: &PacketRules) -> String {
     // - `forged_tunnel`: a packet that this node forwards with its own address, for a pod or a Service, would pass `tunnel` on
     //   another node. The network's ID is 12 bytes behind the start of the UDP header.
     // - `unencrypted_in` and `unencrypted_out`: no packet between pods on nodes that encrypt may travel outside the encryption,
-    //   also while its interface is missing.
+    //   even while its interface is missing.
     // - `segment_size`: connections through the tunnel must use packets that fit. Pods that are older than the tunnel do not
     //   know.
     format!(

@@ -50,8 +50,9 @@ pub async fn create(handle: &Handle, name: &str, namespace: RawFd, mtu: u32) -> 
 
 /// Configures the node's end, and takes it off a bridge if it is on one. Returns the interface.
 pub async fn configure_node_end(handle: &Handle, name: &str, addresses: &[IpAddr]) -> Result<Interface, NetworkError> {
-    let vanished = || NetworkError::Invalid(format!("interface {name} vanished"));
-    let interface = interfaces::find(handle, name).await?.ok_or_else(vanished)?;
+    let Some(interface) = interfaces::find(handle, name).await? else {
+        return Err(NetworkError::Invalid(format!("interface {name} vanished")));
+    };
     // The kernel drops packets with a source address that is not the pod's. For IPv6, nftables does.
     set_parameter(&format!("ipv4/conf/{name}/rp_filter"), "1")?;
     let message = LinkUnspec::new_with_index(interface.index).nocontroller().address(GATEWAY_HARDWARE_ADDRESS.to_vec()).up();

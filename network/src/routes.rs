@@ -25,7 +25,7 @@ const OUR_ROUTES: RouteProtocol = RouteProtocol::Other(84);
 pub struct Route {
     pub table: u8,
     pub destination: IpCidr,
-    pub target: NextHop,
+    pub next_hop: NextHop,
     /// The source address of the node's own connections.
     pub source: Option<IpAddr>,
 }
@@ -45,8 +45,8 @@ pub enum NextHop {
 
 impl Route {
     /// A route in the main table.
-    pub fn new(destination: IpCidr, target: NextHop, source: Option<IpAddr>) -> Route {
-        Route { table: RouteHeader::RT_TABLE_MAIN, destination, target, source }
+    pub fn new(destination: IpCidr, next_hop: NextHop, source: Option<IpAddr>) -> Route {
+        Route { table: RouteHeader::RT_TABLE_MAIN, destination, next_hop, source }
     }
 
     fn message(&self) -> Result<RouteMessage, NetworkError> {
@@ -55,7 +55,7 @@ impl Route {
                 .destination_prefix(self.destination.first(), self.destination.prefix_length())?
                 .table_id(u32::from(self.table))
                 .protocol(OUR_ROUTES);
-            route = match self.target {
+            route = match self.next_hop {
                 NextHop::Interface(index) if self.destination.is_ipv4() => route.output_interface(index).scope(RouteScope::Link),
                 NextHop::Interface(index) => route.output_interface(index),
                 NextHop::Neighbour(gateway) => route.gateway(gateway)?,
@@ -85,7 +85,7 @@ impl Route {
                 _ => {}
             }
         }
-        let target = match (gateway, interface) {
+        let next_hop = match (gateway, interface) {
             _ if message.header.kind == RouteType::Unreachable => NextHop::Nowhere,
             (Some(gateway), Some(interface)) if message.header.flags.contains(RouteFlags::Onlink) => {
                 NextHop::Tunnel { interface, gateway }
@@ -95,7 +95,7 @@ impl Route {
             (None, None) => return None,
         };
         let destination = IpCidr::new(destination?, message.header.destination_prefix_length)?;
-        Some(Route { table: message.header.table, destination, target, source })
+        Some(Route { table: message.header.table, destination, next_hop, source })
     }
 }
 

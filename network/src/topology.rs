@@ -57,7 +57,9 @@ impl Topology {
                     None => distant.push(*range),
                 }
             }
-            if let Some(endpoint) = endpoint.filter(|_| !distant.is_empty()) {
+            if let Some(endpoint) = endpoint
+                && !distant.is_empty()
+            {
                 topology.tunnelled.push(Tunnelled { endpoint: *endpoint, pod_cidrs: distant });
             }
         }
@@ -76,11 +78,11 @@ impl Topology {
         let Some(interface) = tunnel else { return routes };
         for node in &self.tunnelled {
             for range in &node.pod_cidrs {
-                let target = NextHop::Tunnel { interface, gateway: range.first() };
-                routes.insert(Route::new(*range, target, source(*range)));
+                let next_hop = NextHop::Tunnel { interface, gateway: range.first() };
+                routes.insert(Route::new(*range, next_hop, source(*range)));
                 // Only the tunnel's own endpoint: with its other addresses, a node could attract packets for other machines.
                 if node.endpoint.is_ipv4() == range.is_ipv4() && !uplink.is_neighbour(node.endpoint) {
-                    let route = Route::new(IpCidr::single(node.endpoint), target, None);
+                    let route = Route::new(IpCidr::single(node.endpoint), next_hop, None);
                     routes.insert(Route { table: PODS_TO_NODES_TABLE, ..route });
                 }
             }
@@ -133,7 +135,7 @@ mod tests {
         let text = |route: &Route| {
             let source = route.source.map(|source| format!(" from {source}")).unwrap_or_default();
             let table = if route.table == PODS_TO_NODES_TABLE { "pods: " } else { "" };
-            let way = match route.target {
+            let way = match route.next_hop {
                 NextHop::Neighbour(address) => format!("by {address}"),
                 NextHop::Tunnel { gateway, .. } => format!("tunnel {gateway}"),
                 NextHop::Interface(_) | NextHop::Nowhere => unreachable!(),

@@ -1,5 +1,5 @@
-//! The tunnel to nodes in other subnets: one vxlan interface. Its neighbour and forwarding tables have one entry for each node, so
-//! nothing is ever broadcast or learned.
+//! The tunnel to nodes in other subnets: one vxlan interface. Its neighbour and forwarding tables have one entry for each node,
+//! so nothing is ever broadcast or learned.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -51,8 +51,10 @@ pub async fn ensure(handle: &Handle, node_address: IpAddr, mtu: u32) -> Result<u
         let message = message.address(tunnel_hardware_address(node_address).to_vec());
         handle.link().add(message.build()).execute().await.map_err(context("make"))?;
     }
-    let vanished = || NetworkError::Invalid(format!("interface {TUNNEL_INTERFACE} vanished"));
-    let index = interfaces::find(handle, TUNNEL_INTERFACE).await?.ok_or_else(vanished)?.index;
+    let Some(created) = interfaces::find(handle, TUNNEL_INTERFACE).await? else {
+        return Err(NetworkError::Invalid(format!("interface {TUNNEL_INTERFACE} vanished")));
+    };
+    let index = created.index;
     let message = LinkUnspec::new_with_index(index).mtu(mtu).up().build();
     handle.link().set(message).execute().await.map_err(context("set up"))?;
     Ok(index)
@@ -143,7 +145,10 @@ fn entry(message: &NeighbourMessage) -> Option<(IpAddr, [u8; 6])> {
             _ => {}
         }
     }
-    (message.header.state == NeighbourState::Permanent).then_some((address?, hardware?))
+    if message.header.state != NeighbourState::Permanent {
+        return None;
+    }
+    Some((address?, hardware?))
 }
 
 /// Makes packets from these ranges use [`PODS_TO_NODES_TABLE`] first, and no others.

@@ -54,10 +54,13 @@ impl Uplink {
         self.addresses.iter().any(|(_, subnet)| subnet.contains(address))
     }
 
-    /// Routes for those of `ranges` that the machine has no route to. The kernel looks for a route before it translates the
+    /// Routes for the `ranges` that the machine has no route to. The kernel looks for a route before it translates the
     /// destination of a new connection.
     pub async fn routes_without_default(&self, handle: &Handle, ranges: &[IpCidr]) -> Result<Vec<Route>, NetworkError> {
-        let Some(index) = self.index.filter(|_| !ranges.is_empty()) else { return Ok(Vec::new()) };
+        if ranges.is_empty() {
+            return Ok(Vec::new());
+        }
+        let Some(index) = self.index else { return Ok(Vec::new()) };
         let existing = routes::of_machine(handle).await?;
         let missing = ranges.iter().filter(|range| !existing.iter().any(|route| route.destination.contains_range(**range)));
         Ok(missing.map(|range| Route::new(*range, NextHop::Interface(index), self.address(range.is_ipv4()))).collect())

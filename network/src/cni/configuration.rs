@@ -45,13 +45,32 @@ pub struct Plugin {
     configuration: Map<String, Value>,
 }
 
+/// Why a network configuration is invalid.
+#[derive(Debug, thiserror::Error)]
+pub enum ConfigurationError {
+    #[error("it is not valid JSON: {0}")]
+    NotJson(serde_json::Error),
+    #[error("it has no name")]
+    NoName,
+    #[error("it has no plugins")]
+    NoPlugins,
+    #[error("\"plugins\" is not a list")]
+    PluginsNotAList,
+    #[error("a plugin's configuration is not an object")]
+    PluginNotAnObject,
+    #[error("a plugin has no type")]
+    NoPluginType,
+    #[error("{0:?} is not a valid plugin name")]
+    InvalidPluginName(String),
+}
+
 impl NetworkList {
     /// Parses a list, or the configuration of a single plugin as a list of one.
     ///
     /// # Errors
     /// When the configuration is invalid, with the reason.
-    pub fn parse(bytes: &[u8]) -> Result<NetworkList, String> {
-        let document: Value = serde_json::from_slice(bytes).map_err(|error| format!("it is not valid JSON: {error}"))?;
+    pub fn parse(bytes: &[u8]) -> Result<NetworkList, ConfigurationError> {
+        let document: Value = serde_json::from_slice(bytes).map_err(ConfigurationError::NotJson)?;
         NetworkList::try_from(document)
     }
 
@@ -105,19 +124,18 @@ impl NetworkList {
 }
 
 impl TryFrom<Value> for NetworkList {
-    type Error = String;
+    type Error = ConfigurationError;
 
-    fn try_from(document: Value) -> Result<NetworkList, String> {
-        let text = |key: &str| document.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
+    fn try_from(document: Value) -> Result<NetworkList, ConfigurationError> {
         let plugins = match document.get("plugins") {
-            Some(Value::Array(plugins)) if plugins.is_empty() => return Err("it has no plugins".to_owned()),
-            Some(Value::Array(plugins)) => plugins.iter().map(plugin).collect::<Result<_, _>>()?,
-            Some(_) => return Err("\"plugins\" is not a list".to_owned()),
-            None => vec![plugin(&document)?],
+            Some(Value::Array(plugins)) if plugins.is_empty() => return Err(ConfigurationError::NoPlugins),
+            Some(Value::Array(plugins)) => plugins.iter().map(parse_plugin).collect::<Result<_, _>>()?,
+            Some(_) => return Err(ConfigurationError::PluginsNotAList),
+            None => vec![parse_plugin(&document)?],
         };
-        let name = text("name");
+        let name = document.get("name").and_then(Value::as_str).unwrap_or_default().to_owned();
         if name.is_empty() {
-            return Err("it has no name".to_owned());
+            return Err(ConfigurationError::NoName);
         }
         let version = version(&document).to_owned();
         let disabled = is_set(&document, "disableCheck");
@@ -137,15 +155,16 @@ impl From<NetworkList> for Value {
     }
 }
 
-fn plugin(value: &Value) -> Result<Plugin, String> {
-    let configuration = value.as_object().cloned().ok_or_else(|| "a plugin's configuration is not an object".to_owned())?;
+fn parse_plugin(value: &Value) -> Result<Plugin, ConfigurationError> {
+    let configuration = value.as_object().cloned().ok_or(ConfigurationError::PluginNotAnObject)?;
     let kind = configuration.get("type").and_then(Value::as_str).unwrap_or_default().to_owned();
-    match kind.as_str() {
-        "" => Err("a plugin has no type".to_owned()),
-        "." | ".." => Err(format!("{kind:?} is not a valid plugin name")),
-        other if other.contains('/') => Err(format!("{kind:?} is not a valid plugin name")),
-        _ => Ok(Plugin { kind, configuration }),
+    if kind.is_empty() {
+        return Err(ConfigurationError::NoPluginType);
     }
+    if kind == "." || kind == ".." || kind.contains('/') {
+        return Err(ConfigurationError::InvalidPluginName(kind));
+    }
+    Ok(Plugin { kind, configuration })
 }
 
 /// The newest version in `cniVersions` and `cniVersion` that this runtime knows.
@@ -159,8 +178,10 @@ fn version(document: &Value) -> &str {
 /// Parses `1.0.0` into three numbers. Missing numbers are 0.
 fn version_number(text: &str) -> (u32, u32, u32) {
     let mut parts = text.split('.').map(|part| part.parse().unwrap_or(0));
-    let mut next = || parts.next().unwrap_or(0);
-    (next(), next(), next())
+    let major = parts.next().unwrap_or(0);
+    let minor = parts.next().unwrap_or(0);
+    let patch = parts.next().unwrap_or(0);
+    (major, minor, patch)
 }
 
 /// Selects the network of a directory: the first file, by name, with a valid configuration. Logs a warning for each invalid file
@@ -170,8 +191,6 @@ fn version_number(text: &str) -> (u32, u32, u32) {
 /// When the directory has no valid configuration.
 pub fn select(dir: &Path) -> Result<NetworkList, NetworkError> {
     let mut files = Vec::new();
-    let known =
-        |path: &Path| path.extension().is_some_and(|ending| ["conf", "conflist", "json"].iter().any(|known| ending == *known));
     match fs::read_dir(dir) {
         Ok(entries) => {
             for entry in entries {
@@ -181,18 +200,23 @@ pub fn select(dir: &Path) -> Result<NetworkList, NetworkError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(NetworkError::io(format!("cannot list {}", dir.display()))(error)),
     }
-    files.retain(|path| known(path));
+    files.retain(|path| has_known_extension(path));
     files.sort();
     for path in files {
-        let list = trireme_text::read_file(&path)
-            .map_err(|error| error.to_string())
-            .and_then(|text| NetworkList::parse(text.as_bytes()));
-        match list {
-            Ok(list) => return Ok(list),
-            Err(reason) => tracing::warn!(file = %path.display(), reason, "ignoring an invalid network configuration"),
-        }
+        let reason = match trireme_text::read_file(&path) {
+            Ok(text) => match NetworkList::parse(text.as_bytes()) {
+                Ok(list) => return Ok(list),
+                Err(error) => error.to_string(),
+            },
+            Err(error) => error.to_string(),
+        };
+        tracing::warn!(file = %path.display(), reason, "ignoring an invalid network configuration");
     }
     Err(NetworkError::Plugin(format!("cni plugin not initialized: no networks found in {}", dir.display())))
+}
+
+fn has_known_extension(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| ["conf", "conflist", "json"].iter().any(|known| extension == *known))
 }
 
 /// The capabilities that the pod requests from plugins, with the names from the CNI's `CONVENTIONS.md`.
@@ -232,7 +256,7 @@ mod tests {
 
     use super::*;
 
-    fn list(document: Value) -> Result<NetworkList, String> {
+    fn list(document: Value) -> Result<NetworkList, ConfigurationError> {
         NetworkList::parse(document.to_string().as_bytes())
     }
 
@@ -285,7 +309,7 @@ mod tests {
             (json!({ "name": "n", "type": "../../bin/sh" }), "\"../../bin/sh\" is not a valid plugin name"),
             (json!({ "name": "n", "plugins": [7] }), "a plugin's configuration is not an object"),
         ] {
-            assert_eq!(list(document).unwrap_err(), expected);
+            assert_eq!(list(document).unwrap_err().to_string(), expected);
         }
     }
 

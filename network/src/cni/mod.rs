@@ -106,7 +106,7 @@ impl CniNetwork {
     /// Undoes an attachment, with the plugins in reverse order. The record is deleted only when all plugins have succeeded.
     async fn delete(&self, sandbox_id: &str, record: &Record, namespace: Option<&Path>) -> Result<(), NetworkError> {
         let environment = environment(sandbox_id, record, namespace.unwrap_or(Path::new("")));
-        let result = record.result.as_ref().filter(|_| record.network.passes_previous_result());
+        let result = if record.network.passes_previous_result() { record.result.as_ref() } else { None };
         for plugin in record.network.plugins().iter().rev() {
             let execution = record.network.execution(plugin, &record.capabilities, result);
             self.plugins.run(plugin, Operation::Delete, &environment, &execution).await?;
@@ -128,7 +128,7 @@ impl CniNetwork {
         let mut result = Ok(());
         for plugin in network.plugins() {
             let mut execution = network.execution(plugin, &Map::new(), None);
-            // The second name is that of the specification's first edition.
+            // The first edition of the specification used the second key.
             for key in ["cni.dev/valid-attachments", "cni.dev/attachments"] {
                 execution[key] = valid.clone();
             }
@@ -157,6 +157,9 @@ impl PodNetwork for CniNetwork {
         Ok(())
     }
 
+    /// Connects a pod. A repeated call returns the earlier addresses if the attachment is in the same namespace and passes CHECK;
+    /// otherwise the earlier attachment is undone first. If a plugin fails, the new attachment is undone. If that fails too, the
+    /// record stays, so that a later call can finish the cleanup.
     async fn attach(&self, attachment: &Attachment) -> Result<Vec<IpAddr>, NetworkError> {
         let _no_collection = self.operations.read().await;
         let id = &attachment.sandbox_id;
@@ -177,7 +180,7 @@ impl PodNetwork for CniNetwork {
             result: None,
         };
         self.plugins.check_installed(&record.network)?;
-        // It is no error, because some plugins read the pod's annotations from the API.
+        // This is only a warning, because some plugins read the pod's annotations from the API.
         for capability in record.capabilities.keys().filter(|name| !record.network.has_capability(name)) {
             tracing::warn!(pod = attachment.pod.name, capability, "no CNI plugin declares a capability that the pod needs");
         }

@@ -4,7 +4,7 @@ use std::{
     ffi::OsString,
     io,
     path::{Path, PathBuf},
-    process::{Output, Stdio},
+    process::{ExitStatus, Output, Stdio},
     time::Duration,
 };
 
@@ -93,7 +93,10 @@ impl Plugins {
 
     /// Checks that all plugins of the network are installed.
     pub fn check_installed(&self, list: &NetworkList) -> Result<(), NetworkError> {
-        list.plugins().iter().try_for_each(|plugin| self.find(&plugin.kind).map(drop))
+        for plugin in list.plugins() {
+            self.find(&plugin.kind)?;
+        }
+        Ok(())
     }
 
     /// Runs the plugin and returns its output: the result for ADD, nothing useful for other operations.
@@ -107,9 +110,6 @@ impl Plugins {
         environment: &Environment<'_>,
         configuration: &Value,
     ) -> Result<Value, NetworkError> {
-        let failed = |message: String| {
-            NetworkError::Plugin(format!("plugin type={:?} failed ({}): {message}", plugin.kind, operation.name()))
-        };
         let program = self.find(&plugin.kind)?;
         let mut command = Command::new(&program);
         command
@@ -139,48 +139,78 @@ impl Plugins {
             child.wait_with_output().await
         };
         match tokio::time::timeout(self.timeout, conversation).await {
-            Ok(Ok(output)) => parse_output(&output).map_err(failed),
+            Ok(Ok(output)) => parse_output(&output).map_err(|error| error.into_network_error(plugin, operation)),
             Ok(Err(error)) => Err(NetworkError::io(format!("cannot communicate with {}", program.display()))(error)),
             Err(_) => {
                 if let Some(group) = group.and_then(|id| i32::try_from(id).ok()) {
                     // It may have ended just now. Then there is nothing to kill.
                     let _ = killpg(Pid::from_raw(group), Signal::SIGKILL);
                 }
-                Err(failed(format!("it timed out after {:?}", self.timeout)))
+                Err(PluginError::TimedOut(self.timeout).into_network_error(plugin, operation))
             }
         }
     }
 }
 
+/// Why a plugin that was started has failed.
+#[derive(Debug, thiserror::Error)]
+enum PluginError {
+    #[error("it timed out after {0:?}")]
+    TimedOut(Duration),
+    #[error("its output is not JSON: {output}")]
+    NotJson { output: String },
+    /// The plugin reported the error itself, in the format of the protocol.
+    #[error("{message}")]
+    Reported { message: String },
+    #[error("{message}; {details}")]
+    ReportedWithDetails { message: String, details: String },
+    #[error("{0}")]
+    Exited(ExitStatus),
+    #[error("{status}: {output}")]
+    ExitedWithOutput { status: ExitStatus, output: String },
+}
+
+impl PluginError {
+    fn into_network_error(self, plugin: &Plugin, operation: Operation) -> NetworkError {
+        NetworkError::Plugin(format!("plugin type={:?} failed ({}): {self}", plugin.kind, operation.name()))
+    }
+}
+
 /// Parses the plugin's output. A failed plugin writes an object with `msg` and possibly `details` to its standard output.
-fn parse_output(output: &Output) -> Result<Value, String> {
+fn parse_output(output: &Output) -> Result<Value, PluginError> {
     let parsed = serde_json::from_slice::<Value>(&output.stdout).ok();
     if output.status.success() {
         let is_blank = output.stdout.iter().all(u8::is_ascii_whitespace);
         return match parsed {
             Some(response) => Ok(response),
             None if is_blank => Ok(Value::Null),
-            None => Err(format!("its output is not JSON: {}", shortened(&output.stdout))),
+            None => Err(PluginError::NotJson { output: shortened(&output.stdout) }),
         };
     }
-    let field =
-        |key: &str| parsed.as_ref().and_then(|error| error.get(key)).and_then(Value::as_str).filter(|text| !text.is_empty());
-    match (field("msg"), field("details")) {
-        (Some(message), Some(details)) => Err(format!("{message}; {details}")),
-        (Some(message), None) => Err(message.to_owned()),
+    let report = parsed.unwrap_or_default();
+    match (non_empty_field(&report, "msg"), non_empty_field(&report, "details")) {
+        (Some(message), Some(details)) => Err(PluginError::ReportedWithDetails { message, details }),
+        (Some(message), None) => Err(PluginError::Reported { message }),
         (None, _) => {
             let mut text = shortened(&output.stdout);
             if text.is_empty() {
                 text = shortened(&output.stderr);
             }
-            Err(if text.is_empty() { output.status.to_string() } else { format!("{}: {text}", output.status) })
+            if text.is_empty() {
+                return Err(PluginError::Exited(output.status));
+            }
+            Err(PluginError::ExitedWithOutput { status: output.status, output: text })
         }
     }
 }
 
+fn non_empty_field(object: &Value, key: &str) -> Option<String> {
+    object.get(key).and_then(Value::as_str).filter(|text| !text.is_empty()).map(str::to_owned)
+}
+
 fn shortened(bytes: &[u8]) -> String {
-    const MOST_CHARACTERS: usize = 1000;
-    String::from_utf8_lossy(bytes).trim().chars().take(MOST_CHARACTERS).collect()
+    const MAX_CHARACTERS: usize = 1000;
+    String::from_utf8_lossy(bytes).trim().chars().take(MAX_CHARACTERS).collect()
 }
 
 fn joined(dirs: &[PathBuf]) -> OsString {

@@ -70,22 +70,11 @@ impl Records {
 
     /// The ids of all sandboxes with a record.
     pub fn sandbox_ids(&self) -> Result<Vec<String>, NetworkError> {
-        let list = || -> io::Result<Vec<String>> {
-            let mut ids = Vec::new();
-            for entry in fs::read_dir(&self.dir)? {
-                let path = entry?.path();
-                let is_record = path.extension().is_some_and(|extension| extension == FILE_EXTENSION);
-                ids.extend(path.file_stem().filter(|_| is_record).and_then(|id| id.to_str()).map(str::to_owned));
-            }
-            Ok(ids)
-        };
-        list().map_err(NetworkError::io(format!("cannot list {}", self.dir.display())))
+        list_ids(&self.dir).map_err(NetworkError::io(format!("cannot list {}", self.dir.display())))
     }
 
-    /// The protocol allows only these characters in a container id. They are also safe in file names.
     fn path(&self, sandbox_id: &str) -> Result<PathBuf, NetworkError> {
-        let allowed = |letter: char| letter.is_ascii_alphanumeric() || "_.-".contains(letter);
-        if !sandbox_id.starts_with(|first: char| first.is_ascii_alphanumeric()) || !sandbox_id.chars().all(allowed) {
+        if !is_valid_id(sandbox_id) {
             return Err(NetworkError::Invalid(format!("{sandbox_id:?} is not a valid container ID")));
         }
         Ok(Path::new(&self.dir).join(format!("{sandbox_id}.{FILE_EXTENSION}")))
@@ -93,6 +82,24 @@ impl Records {
 }
 
 const FILE_EXTENSION: &str = "json";
+
+fn list_ids(dir: &Path) -> io::Result<Vec<String>> {
+    let mut ids = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        let path = entry?.path();
+        let is_record = path.extension().is_some_and(|extension| extension == FILE_EXTENSION);
+        if is_record && let Some(id) = path.file_stem().and_then(|id| id.to_str()) {
+            ids.push(id.to_owned());
+        }
+    }
+    Ok(ids)
+}
+
+/// The protocol allows only these characters in a container ID. They are also safe in file names.
+fn is_valid_id(id: &str) -> bool {
+    id.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && id.chars().all(|letter| letter.is_ascii_alphanumeric() || "_.-".contains(letter))
+}
 
 /// The pod's addresses in a result. They are in `ips` since version 0.3.0, and in `ip4` and `ip6` before.
 ///
@@ -135,9 +142,13 @@ mod tests {
             let found: Vec<String> = addresses(&result).unwrap().iter().map(ToString::to_string).collect();
             assert_eq!(found, expected);
         }
-        assert!(addresses(&json!({ "ips": [] })).is_err());
-        assert!(addresses(&json!({ "ips": [{ "address": "ten" }] })).is_err());
-        assert!(addresses(&Value::Null).is_err());
+        for (result, expected) in [
+            (json!({ "ips": [] }), "the plugins gave the pod no address"),
+            (json!({ "ips": [{ "address": "ten" }] }), "\"ten\" in the plugins' result is not an IP address"),
+            (Value::Null, "the plugins gave the pod no address"),
+        ] {
+            assert!(matches!(addresses(&result), Err(NetworkError::Plugin(message)) if message == expected), "{result}");
+        }
     }
 
     #[test]
@@ -161,7 +172,7 @@ mod tests {
         records.remove("abc").unwrap();
         assert!(records.sandbox_ids().unwrap().is_empty());
         for id in ["", "../abc", "a/b", ".hidden"] {
-            assert!(records.save(id, &record).is_err(), "{id:?}");
+            assert!(matches!(records.save(id, &record), Err(NetworkError::Invalid(_))), "{id:?}");
         }
     }
 }

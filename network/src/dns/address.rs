@@ -1,5 +1,5 @@
 //! The addresses of the cluster's DNS server, on the loopback interface of this node. So the node's pods and processes reach this
-//! server under them, and those of other nodes reach their own.
+//! server at these addresses, and the pods on other nodes reach their own node's server.
 
 use std::net::IpAddr;
 

@@ -19,7 +19,9 @@ pub enum Dispatched {
     Never,
 }
 
-pub fn answer(handler: &Handler, waiting: &Arc<Quota>, message: &[u8], client: SocketAddr, transport: Transport) -> Dispatched {
+/// A query that must be forwarded counts against the client's quota in `waiting`. If the quota is used up, the client gets the
+/// same response as if no upstream server had responded.
+pub fn dispatch(handler: &Handler, waiting: &Arc<Quota>, message: &[u8], client: SocketAddr, transport: Transport) -> Dispatched {
     match handler.handle(message, transport) {
         Reaction::Ignore => Dispatched::Never,
         Reaction::Respond(reply) => Dispatched::Now(reply),

@@ -5,7 +5,7 @@ use hickory_proto::{
     rr::{Name, RData, Record, rdata::SOA},
 };
 
-/// The time to live of most records, in seconds: that of Kubernetes' own configuration of CoreDNS.
+/// The time to live of most records, in seconds. Kubernetes configures CoreDNS with the same value.
 pub const TTL: u32 = 30;
 
 /// The domain of a cluster, such as `cluster.local`.
@@ -36,8 +36,8 @@ impl Domain {
         if rest.is_empty() { Some(rest) } else { rest.strip_suffix('.') }
     }
 
-    /// The full name of a Service (`name.namespace`), or of one of its endpoints (`endpoint.name.namespace`). `None` if it would be
-    /// too long.
+    /// The full name of a Service (`name.namespace`), or of one of its endpoints (`endpoint.name.namespace`). `None` if it would
+    /// be too long.
     pub fn service_name(&self, relative: &str) -> Option<Name> {
         Name::from_ascii(format!("{relative}.svc.{}.", self.text)).ok()
     }
@@ -60,10 +60,13 @@ pub fn lower_case(name: &Name) -> String {
         if position > 0 {
             text.push('.');
         }
-        let known = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-        text.extend(label.iter().map(|byte| if known(byte) { char::from(byte.to_ascii_lowercase()) } else { '*' }));
+        text.extend(label.iter().map(|byte| if is_label_byte(*byte) { char::from(byte.to_ascii_lowercase()) } else { '*' }));
     }
     text
+}
+
+fn is_label_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_')
 }
 
 #[cfg(test)]

@@ -98,7 +98,7 @@ pub fn change_service(zone: &mut Zone, change: &Change<Service>) -> Effect {
     let (namespace, name) = names(&**change.object());
     let current = match change {
         Change::Deleted(_) => None,
-        Change::Added(service) | Change::Updated { new: service, .. } => ServiceSource::of(service),
+        Change::Added(service) | Change::Updated { new: service, .. } => ServiceSource::from_service(service),
     };
     let effect = zone.set_service(&service_key(namespace, name), current);
     if (namespace, name) != (SERVICE_NAMESPACE, SERVICE_NAME) {
@@ -114,9 +114,9 @@ pub fn change_service(zone: &mut Zone, change: &Change<Service>) -> Effect {
 pub fn change_slice(zone: &mut Zone, change: &Change<EndpointSlice>) -> Effect {
     let (namespace, name) = names(&**change.object());
     let (old, new) = match change {
-        Change::Added(new) => (None, SliceSource::of(new)),
-        Change::Updated { old, new } => (SliceSource::of(old), SliceSource::of(new)),
-        Change::Deleted(old) => (SliceSource::of(old), None),
+        Change::Added(new) => (None, SliceSource::from_slice(new)),
+        Change::Updated { old, new } => (SliceSource::from_slice(old), SliceSource::from_slice(new)),
+        Change::Deleted(old) => (SliceSource::from_slice(old), None),
     };
     let mut effect = Effect::Unchanged;
     // The slice may now belong to another Service.

@@ -15,7 +15,7 @@ use tokio::{sync::watch, time::Instant};
 use super::{
     domain::{Domain, lower_case},
     forward::{Forwarder, Question, Response},
-    lookup::{End, LookupResult, lookup},
+    lookup::{LookupEnd, LookupResult, lookup},
     request::{Authority, Content, Received, Request, Transport, receive},
     zone::Zone,
 };
@@ -69,6 +69,8 @@ impl Handler {
         Handler { domain, zone, forwarder, next_seed: AtomicU64::new(seed) }
     }
 
+    /// Decides how to react to a client's message, without waiting. Names in the zone are resolved at once, and other names are
+    /// left to the forwarder. Until a zone is loaded, names in the cluster's domain get SERVFAIL.
     pub fn handle(&self, message: &[u8], transport: Transport) -> Reaction {
         let request = match receive(message, transport) {
             Received::Request(request) => request,
@@ -81,18 +83,18 @@ impl Handler {
             return Reaction::Ignore;
         }
         let zone = self.zone.borrow().clone();
-        let answer = match &zone {
+        let result = match &zone {
             Some(zone) => lookup(&self.domain, zone, name, kind),
             None if self.domain.relative(&lower_case(name)).is_some() => {
                 return Reaction::Respond(Reply::once(request.error(ResponseCode::ServFail)));
             }
-            None => LookupResult { end: End::Outside(name.clone()), ..LookupResult::default() },
+            None => LookupResult { end: LookupEnd::Outside(name.clone()), ..LookupResult::default() },
         };
-        let LookupResult { mut answers, additionals, end } = answer;
+        let LookupResult { mut answers, additionals, end } = result;
         let code = match end {
-            End::Found => ResponseCode::NoError,
-            End::NoSuchName => ResponseCode::NXDomain,
-            End::Outside(name) => return self.outside(Pending { request, aliases: answers, name }),
+            LookupEnd::Found => ResponseCode::NoError,
+            LookupEnd::NoSuchName => ResponseCode::NXDomain,
+            LookupEnd::Outside(name) => return self.outside(Pending { request, aliases: answers, name }),
         };
         let reuse = self.shuffle(&mut answers);
         let is_negative = kind != RecordType::CNAME && answers.iter().all(|record| record.record_type() == RecordType::CNAME);

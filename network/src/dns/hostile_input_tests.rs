@@ -60,8 +60,8 @@ proptest! {
         }
     }
 
-    /// Whatever another server sends is either refused, or passed on with the client's ID and within its limit. Clients get the contents
-    /// of records unchecked, because they may know types that this server does not.
+    /// Whatever another server sends is either refused, or passed on with the client's ID and within its limit. Clients get the
+    /// contents of records unchecked, because they may know types that this server does not.
     #[test]
     fn responses_of_other_servers_are_checked(
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4), cut in 0..20_usize
@@ -124,7 +124,8 @@ fn no_more_records_are_built_than_fit_into_a_response() {
     let metadata = json!({ "labels": { "kubernetes.io/service-name": "db" } });
     let slice = json!({ "metadata": metadata, "addressType": "IPv6", "endpoints": endpoints, "ports": ports });
     let mut zone = zone();
-    let _ = zone.set_slice("db.shop", "a", SliceSource::of(&serde_json::from_value(slice).unwrap()).map(|(_, slice)| slice));
+    let _ =
+        zone.set_slice("db.shop", "a", SliceSource::from_slice(&serde_json::from_value(slice).unwrap()).map(|(_, slice)| slice));
     let domain = Domain::new("cluster.local").unwrap();
     let records = |name: &str| lookup(&domain, &zone, &Name::from_ascii(name).unwrap(), RecordType::SRV).answers.len();
     assert_eq!(records("db.shop.svc.cluster.local."), 4096);

@@ -12,7 +12,7 @@ use trireme_primitives::dns_settings::Override;
 
 use super::{
     domain::{Domain, TTL, lower_case},
-    service_records::{Part, Records, address_records, addresses_of, service_records},
+    service_records::{Records, ServicePart, address_records, addresses_of, service_records},
     source::NameTarget,
     zone::{Zone, service_key},
 };
@@ -28,12 +28,12 @@ const MAX_ALIASES: usize = 8;
 pub struct LookupResult {
     pub answers: Vec<Record>,
     pub additionals: Vec<Record>,
-    pub end: End,
+    pub end: LookupEnd,
 }
 
 /// Where the search for the name of a question ends.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub enum End {
+pub enum LookupEnd {
     /// At a name that exists. Without answers, it has no records of this type.
     #[default]
     Found,
@@ -86,14 +86,16 @@ pub fn lookup(domain: &Domain, zone: &Zone, name: &Name, kind: RecordType) -> Lo
                 }
                 name = target;
             }
-            AtName::NoSuchName => return LookupResult { end: End::NoSuchName, ..answer },
-            AtName::Outside => return LookupResult { end: End::Outside(name), ..answer },
+            AtName::NoSuchName => return LookupResult { end: LookupEnd::NoSuchName, ..answer },
+            AtName::Outside => return LookupResult { end: LookupEnd::Outside(name), ..answer },
         }
     }
     // The aliases lead in a circle.
-    LookupResult { end: End::NoSuchName, ..LookupResult::default() }
+    LookupResult { end: LookupEnd::NoSuchName, ..LookupResult::default() }
 }
 
+/// Finds what the zone has at one name, without following aliases. The administrator's overrides come first. Outside the
+/// cluster's domain, only imported Services and reverse lookups are resolved here.
 fn at_name(domain: &Domain, zone: &Zone, owner: &Name, kind: RecordType) -> AtName {
     let name = lower_case(owner);
     match zone.settings.find(&name) {
@@ -131,9 +133,10 @@ fn at_name(domain: &Domain, zone: &Zone, owner: &Name, kind: RecordType) -> AtNa
         }
         ["svc", namespace, service, below @ ..] => {
             let key = service_key(namespace, service);
-            let Some((service, part)) = zone.service(&key).zip(Part::parse(below)) else { return AtName::NoSuchName };
+            let Some(service) = zone.service(&key) else { return AtName::NoSuchName };
+            let Some(part) = ServicePart::parse(below) else { return AtName::NoSuchName };
             match &service.target {
-                NameTarget::Name(target) if part == Part::Whole => AtName::alias(target),
+                NameTarget::Name(target) if part == ServicePart::Whole => AtName::alias(target),
                 NameTarget::Name(_) => AtName::NoSuchName,
                 NameTarget::Addresses(_) | NameTarget::Endpoints => {
                     service_records(domain, zone, owner, &key, part, kind).map_or(AtName::NoSuchName, AtName::Records)
@@ -153,7 +156,7 @@ fn at_imported(domain: &Domain, zone: &Zone, owner: &Name, relative: &str, kind:
         return AtName::Outside;
     }
     // Its endpoints have no names, as most of them are in other clusters.
-    let part = Part::parse(below).filter(|part| !matches!(part, Part::Endpoint(_)));
+    let part = ServicePart::parse(below).filter(|part| !matches!(part, ServicePart::Endpoint(_)));
     let Some(mut records) = part.and_then(|part| service_records(domain, zone, owner, &key, part, kind)) else {
         return AtName::NoSuchName;
     };
@@ -164,7 +167,9 @@ fn at_imported(domain: &Domain, zone: &Zone, owner: &Name, relative: &str, kind:
             port.target = whole.clone();
         }
     }
-    records.additionals.iter_mut().for_each(|address| address.name = whole.clone());
+    for address in &mut records.additionals {
+        address.name = whole.clone();
+    }
     AtName::Records(records)
 }
 

@@ -1,8 +1,8 @@
 //! The cluster's DNS server, which runs on every node.
 //!
-//! It answers for the names of Services and pods from a copy of the cluster's objects ([`zone`], [`lookup`]), and forwards all other
-//! questions to the servers of the node ([`forward`]). The copy is also on disk, so that the names work while no master answers.
-//! [`handler`] decides for each query, [`udp`] and [`tcp`] have the sockets.
+//! It answers for the names of Services and pods from a copy of the cluster's objects ([`zone`], [`lookup`]), and forwards all
+//! other questions to the servers of the node ([`forward`]). The copy is also on disk, so that the names work while no master
+//! answers. [`handler`] decides for each query, [`udp`] and [`tcp`] have the sockets.
 
 mod address;
 #[cfg(test)]
@@ -60,8 +60,8 @@ use self::{
 use crate::avoided::{Avoided, AvoidedReceiver};
 
 const DOMAIN: &str = "cluster.local";
-/// How often this node gets its addresses and packet rules again, which other programs may delete: `ip address flush`, or a firewall
-/// when it starts.
+/// How often this node gets its addresses and packet rules again, which other programs may delete: `ip address flush`, or a
+/// firewall when it starts.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug)]
@@ -141,7 +141,9 @@ async fn follow_domain_servers(mut zone: ZoneReceiver, forwarder: &Arc<Forwarder
     loop {
         let mut wanted = zone.borrow_and_update().as_ref().map(|zone| zone.settings.forward.clone()).unwrap_or_default();
         let own = server_addresses(&zone);
-        wanted.values_mut().for_each(|servers| servers.retain(|server| !own.contains(&server.ip())));
+        for servers in wanted.values_mut() {
+            servers.retain(|server| !own.contains(&server.ip()));
+        }
         if wanted != known {
             forwarder.set_domain_servers(&wanted);
             tokio::spawn(forwarder.clone().test_for_loops());

@@ -30,7 +30,7 @@ impl Records {
 
 /// Which part of a Service a name stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part<'a> {
+pub enum ServicePart<'a> {
     Whole,
     Endpoint(&'a str),
     /// `_name._protocol`
@@ -40,23 +40,23 @@ pub enum Part<'a> {
     },
 }
 
-impl<'a> Part<'a> {
-    /// `labels` are those below the Service's name, from the right to the left.
-    pub fn parse(labels: &[&'a str]) -> Option<Part<'a>> {
+impl<'a> ServicePart<'a> {
+    /// `labels` are the labels below the Service's name, from the right to the left.
+    pub fn parse(labels: &[&'a str]) -> Option<ServicePart<'a>> {
         match labels {
-            [] => Some(Part::Whole),
-            [endpoint] => Some(Part::Endpoint(endpoint)),
-            [protocol, name] => Some(Part::Port { name: name.strip_prefix('_')?, protocol: protocol.strip_prefix('_')? }),
+            [] => Some(ServicePart::Whole),
+            [endpoint] => Some(ServicePart::Endpoint(endpoint)),
+            [protocol, name] => Some(ServicePart::Port { name: name.strip_prefix('_')?, protocol: protocol.strip_prefix('_')? }),
             _ => None,
         }
     }
 
     fn includes_endpoint(self, name: &str) -> bool {
-        if let Part::Endpoint(wanted) = self { wanted == name } else { true }
+        if let ServicePart::Endpoint(wanted) = self { wanted == name } else { true }
     }
 
     fn includes_port(self, port: &Port) -> bool {
-        if let Part::Port { name, protocol } = self { port.name == name && port.protocol == protocol } else { true }
+        if let ServicePart::Port { name, protocol } = self { port.name == name && port.protocol == protocol } else { true }
     }
 }
 
@@ -69,14 +69,18 @@ struct ServiceAddress<'a> {
     ports: Rc<[u16]>,
 }
 
-/// The places that `part` of a Service stands for.
-fn places<'a>(zone: &'a Zone, key: &'a str, part: Part<'a>) -> Box<dyn Iterator<Item = ServiceAddress<'a>> + 'a> {
+/// The addresses that `part` of a Service stands for.
+fn service_addresses<'a>(
+    zone: &'a Zone,
+    key: &'a str,
+    part: ServicePart<'a>,
+) -> Box<dyn Iterator<Item = ServiceAddress<'a>> + 'a> {
     let included = move |ports: &[Port]| {
         let numbers: Rc<[u16]> = ports.iter().filter(|port| part.includes_port(port)).map(|port| port.number).collect();
-        Some(numbers).filter(|numbers| !numbers.is_empty() || !matches!(part, Part::Port { .. }))
+        Some(numbers).filter(|numbers| !numbers.is_empty() || !matches!(part, ServicePart::Port { .. }))
     };
     match zone.service(key).map(|service| (&service.target, &service.ports)) {
-        Some((NameTarget::Addresses(addresses), ports)) if !matches!(part, Part::Endpoint(_)) => Box::new(
+        Some((NameTarget::Addresses(addresses), ports)) if !matches!(part, ServicePart::Endpoint(_)) => Box::new(
             addresses
                 .iter()
                 .filter_map(move |address| Some(ServiceAddress { endpoint: None, address: *address, ports: included(ports)? })),
@@ -97,8 +101,8 @@ fn places<'a>(zone: &'a Zone, key: &'a str, part: Part<'a>) -> Box<dyn Iterator<
 }
 
 /// A name that stands for any pod leads only to those that this node reaches best.
-fn worst_useful_reach(zone: &Zone, key: &str, part: Part<'_>) -> Reach {
-    if matches!(part, Part::Endpoint(_)) || zone.service(key).is_some_and(|service| service.names_all_pods) {
+fn worst_useful_reach(zone: &Zone, key: &str, part: ServicePart<'_>) -> Reach {
+    if matches!(part, ServicePart::Endpoint(_)) || zone.service(key).is_some_and(|service| service.names_all_pods) {
         return Reach::Silent;
     }
     let endpoints = zone.slices(key).flat_map(|slice| &slice.endpoints);
@@ -112,15 +116,15 @@ pub fn service_records(
     zone: &Zone,
     owner: &Name,
     key: &str,
-    part: Part<'_>,
+    part: ServicePart<'_>,
     kind: RecordType,
 ) -> Option<Records> {
-    let mut places = places(zone, key, part).peekable();
-    places.peek()?;
+    let mut targets = service_addresses(zone, key, part).peekable();
+    targets.peek()?;
     if kind == RecordType::SRV {
-        return Some(port_records(domain, owner, key, places));
+        return Some(port_records(domain, owner, key, targets));
     }
-    let addresses = places.map(|place| place.address).filter(|address| is_asked_for(kind, *address));
+    let addresses = targets.map(|target| target.address).filter(|address| is_asked_for(kind, *address));
     let mut addresses: Vec<IpAddr> = addresses.take(MAX_RECORDS).collect();
     // An endpoint that moves to another slice is in both for a moment.
     addresses.sort_unstable();
@@ -129,16 +133,16 @@ pub fn service_records(
 }
 
 /// A record for each port at each name, and the addresses of these names.
-fn port_records<'a>(domain: &Domain, owner: &Name, key: &str, places: impl Iterator<Item = ServiceAddress<'a>>) -> Records {
+fn port_records<'a>(domain: &Domain, owner: &Name, key: &str, targets: impl Iterator<Item = ServiceAddress<'a>>) -> Records {
     let mut ports: Vec<(Option<&str>, u16)> = Vec::new();
     let mut addresses: Vec<(Option<&str>, IpAddr)> = Vec::new();
-    for place in places.filter(|place| !place.ports.is_empty()) {
+    for target in targets.filter(|target| !target.ports.is_empty()) {
         let room = MAX_RECORDS - ports.len();
         if room == 0 {
             break;
         }
-        ports.extend(place.ports.iter().take(room).map(|port| (place.endpoint, *port)));
-        addresses.push((place.endpoint, place.address));
+        ports.extend(target.ports.iter().take(room).map(|port| (target.endpoint, *port)));
+        addresses.push((target.endpoint, target.address));
     }
     // As in CoreDNS, all records together have a weight of about 100.
     let weight = u16::try_from(100 / ports.len().max(1)).unwrap_or_default().max(1);

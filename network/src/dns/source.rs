@@ -9,6 +9,15 @@ use k8s_openapi::api::{
 use serde::{Deserialize, Serialize};
 use trireme_placement::traffic::SERVICE_NAME_LABEL;
 
+/// A text in the stored zone that cannot be parsed.
+#[derive(Debug, thiserror::Error)]
+pub enum ParseError {
+    #[error("{0:?} is not a port")]
+    Port(String),
+    #[error("{0:?} is not an endpoint")]
+    Endpoint(String),
+}
+
 /// A port of a Service or of its endpoints. On disk it is `name/protocol/number`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
@@ -34,15 +43,15 @@ impl From<Port> for String {
 }
 
 impl TryFrom<String> for Port {
-    type Error = String;
+    type Error = ParseError;
 
-    fn try_from(text: String) -> Result<Port, String> {
+    fn try_from(text: String) -> Result<Port, ParseError> {
         let mut parts = text.split('/');
         match (parts.next(), parts.next(), parts.next().map(u16::from_str)) {
             (Some(name), Some(protocol), Some(Ok(number))) => {
                 Ok(Port { name: name.to_owned(), protocol: protocol.to_owned(), number })
             }
-            _ => Err(format!("{text:?} is not a port")),
+            _ => Err(ParseError::Port(text)),
         }
     }
 }
@@ -62,7 +71,7 @@ pub enum NameTarget {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceSource {
     pub target: NameTarget,
-    /// Only those of a Service with cluster IPs. The ports of a headless Service are those of its endpoints.
+    /// Empty unless the Service has cluster IPs. A headless Service takes its ports from its endpoints.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<Port>,
     /// Its pods find each other by its name, whatever their state (`publishNotReadyAddresses`). Not on disk, because a node
@@ -73,7 +82,7 @@ pub struct ServiceSource {
 
 impl ServiceSource {
     /// `None` if the Service has no records, because it has no address yet, or an address as its `externalName`.
-    pub fn of(service: &Service) -> Option<ServiceSource> {
+    pub fn from_service(service: &Service) -> Option<ServiceSource> {
         let spec = service.spec.as_ref()?;
         if spec.type_.as_deref() == Some("ExternalName") {
             let name = spec.external_name.clone().filter(|name| name.parse::<IpAddr>().is_err())?;
@@ -88,11 +97,10 @@ impl ServiceSource {
         let addresses: Vec<IpAddr> = all.iter().filter_map(|address| address.parse().ok()).collect();
         let ports = spec.ports.iter().flatten();
         let ports = ports.filter_map(|port| Port::new(port.name.as_ref(), port.protocol.as_ref(), port.port)).collect();
-        (!addresses.is_empty()).then_some(ServiceSource {
-            target: NameTarget::Addresses(addresses),
-            ports,
-            names_all_pods: false,
-        })
+        if addresses.is_empty() {
+            return None;
+        }
+        Some(ServiceSource { target: NameTarget::Addresses(addresses), ports, names_all_pods: false })
     }
 }
 
@@ -122,11 +130,11 @@ impl From<Endpoint> for String {
 }
 
 impl TryFrom<String> for Endpoint {
-    type Error = String;
+    type Error = ParseError;
 
-    fn try_from(text: String) -> Result<Endpoint, String> {
+    fn try_from(text: String) -> Result<Endpoint, ParseError> {
         let (address, hostname) = text.split_once('/').map_or((text.as_str(), None), |(address, name)| (address, Some(name)));
-        let address = address.parse().map_err(|_| format!("{text:?} is not an endpoint"))?;
+        let Ok(address) = address.parse() else { return Err(ParseError::Endpoint(text)) };
         Ok(Endpoint::new(address, hostname))
     }
 }
@@ -144,12 +152,9 @@ pub struct SliceSource {
 
 impl SliceSource {
     /// The name of the slice's Service, and the endpoints. `None` if the slice belongs to no Service.
-    pub fn of(slice: &EndpointSlice) -> Option<(&str, SliceSource)> {
+    pub fn from_slice(slice: &EndpointSlice) -> Option<(&str, SliceSource)> {
         let service = slice.metadata.labels.as_ref()?.get(SERVICE_NAME_LABEL)?;
-        // An endpoint without this condition counts as ready (`EndpointConditions` in the API).
-        let is_ready =
-            |endpoint: &&SliceEndpoint| endpoint.conditions.as_ref().and_then(|conditions| conditions.ready).unwrap_or(true);
-        let ready = slice.endpoints.iter().flatten().filter(is_ready);
+        let ready = slice.endpoints.iter().flatten().filter(|endpoint| is_ready(endpoint));
         // The API defines a meaning only for the first address of an endpoint.
         let mut endpoints: Vec<Endpoint> = ready
             .filter_map(|endpoint| Some(Endpoint::new(endpoint.addresses.first()?.parse().ok()?, endpoint.hostname.as_deref())))
@@ -160,4 +165,9 @@ impl SliceSource {
         let is_headless = slice.metadata.labels.as_ref()?.contains_key("service.kubernetes.io/headless");
         Some((service, SliceSource { endpoints, ports, is_headless }))
     }
+}
+
+/// An endpoint without the `ready` condition counts as ready (`EndpointConditions` in the API).
+fn is_ready(endpoint: &SliceEndpoint) -> bool {
+    endpoint.conditions.as_ref().and_then(|conditions| conditions.ready).unwrap_or(true)
 }

@@ -1,4 +1,4 @@
-//! Answers queries over TCP: those with long responses, and those of clients that prefer it.
+//! Answers queries over TCP: queries with long responses, and queries from clients that prefer TCP.
 
 use std::{convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -12,7 +12,7 @@ use tokio::{
 use tokio_util::codec::{FramedRead, FramedWrite, LengthDelimitedCodec};
 
 use super::{
-    dispatch::{Dispatched, answer},
+    dispatch::{Dispatched, dispatch},
     handler::Handler,
     quota::Quota,
     request::{MAX_QUERY_BYTES, Transport},
@@ -57,12 +57,14 @@ pub async fn serve_tcp(listener: TcpListener, handler: &Arc<Handler>, waiting: &
 }
 
 /// Answers the queries of one connection, each as soon as its response is known.
+///
+/// Forwarded queries run in their own tasks, so responses can leave out of order. No further query is read while
+/// [`MAX_WAITING_PER_CONNECTION`] are pending. An idle connection is closed only when no response is pending.
 async fn serve_connection(stream: TcpStream, client: SocketAddr, handler: &Arc<Handler>, waiting: &Arc<Quota>) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let (read, write) = stream.into_split();
-    let frames = |max: usize| LengthDelimitedCodec::builder().length_field_length(2).max_frame_length(max).new_codec();
-    let mut queries = FramedRead::new(read, frames(MAX_QUERY_BYTES));
-    let mut responses = FramedWrite::new(write, frames(u16::MAX.into()));
+    let mut queries = FramedRead::new(read, length_prefixed_codec(MAX_QUERY_BYTES));
+    let mut responses = FramedWrite::new(write, length_prefixed_codec(u16::MAX.into()));
     let mut pending = FuturesUnordered::<JoinHandle<Vec<u8>>>::new();
     loop {
         let response = tokio::select! {
@@ -75,7 +77,7 @@ async fn serve_connection(stream: TcpStream, client: SocketAddr, handler: &Arc<H
                     Err(_) => None,
                 };
                 let Some(query) = query.transpose()? else { break };
-                match answer(handler, waiting, &query, client, Transport::Tcp) {
+                match dispatch(handler, waiting, &query, client, Transport::Tcp) {
                     Dispatched::Now(reply) => Some(reply.message),
                     Dispatched::Never => None,
                     Dispatched::Later { pending: unfinished, share } => {
@@ -100,4 +102,9 @@ async fn serve_connection(stream: TcpStream, client: SocketAddr, handler: &Arc<H
         timeout(IDLE_TIMEOUT, responses.send(Bytes::from(response?))).await??;
     }
     Ok(())
+}
+
+/// Over TCP, each message is preceded by its length in two bytes (RFC 1035, section 4.2.2).
+fn length_prefixed_codec(max_bytes: usize) -> LengthDelimitedCodec {
+    LengthDelimitedCodec::builder().length_field_length(2).max_frame_length(max_bytes).new_codec()
 }

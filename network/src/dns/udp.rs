@@ -15,7 +15,7 @@ use nix::sys::socket::{setsockopt, sockopt::RcvBufForce};
 use tokio::runtime::Handle;
 
 use super::{
-    dispatch::{Dispatched, answer},
+    dispatch::{Dispatched, dispatch},
     handler::{Handler, Reuse},
     quota::Quota,
     recent::RecentResponses,
@@ -63,6 +63,9 @@ impl Drop for UdpServer {
     }
 }
 
+/// The blocking receive loop of one thread. Repeated queries are served from a cache of recent responses. Queries that must be
+/// forwarded are handed to `runtime`, so that they do not block this thread. `is_stopped` is checked only after a receive
+/// returns.
 fn serve(socket: &Arc<UdpSocket>, handler: &Arc<Handler>, waiting: &Arc<Quota>, runtime: &Handle, is_stopped: &AtomicBool) {
     let mut buffer = [0; MAX_QUERY_BYTES];
     let mut recent = RecentResponses::new(handler.zone.clone());
@@ -84,7 +87,7 @@ fn serve(socket: &Arc<UdpSocket>, handler: &Arc<Handler>, waiting: &Arc<Quota>, 
             send(socket, response, client);
             continue;
         }
-        match answer(handler, waiting, query, client, Transport::Udp) {
+        match dispatch(handler, waiting, query, client, Transport::Udp) {
             Dispatched::Never => {}
             Dispatched::Now(reply) => {
                 send(socket, &reply.message, client);

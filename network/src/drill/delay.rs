@@ -1,5 +1,5 @@
-//! Delays the packets that the rules of a drill have marked. They make a detour from the node's interface through a TAP device, from
-//! which the agent returns them later. Many kernels have no `netem`.
+//! Delays the packets that the rules of a drill have marked. They make a detour from the node's interface through a TAP device,
+//! from which the agent returns them later. Many kernels have no `netem`.
 
 use std::{net::IpAddr, time::Duration};
 
@@ -14,7 +14,7 @@ use crate::{addresses, interfaces, netlink::Netlink, nft};
 pub const DELAYED: u32 = 0x4000_0000;
 const TABLE: &str = "trireme-drill";
 const DEVICE: &str = "trireme-delay";
-/// Tells the frames that the TAP device sends by itself from those of the detour.
+/// Distinguishes the frames that the TAP device sends by itself from the frames that take the detour.
 const DEVICE_MAC: [u8; 6] = [0x02, 0x74, 0x72, 0, 0, 0];
 
 /// Delays marked packets until it is dropped.

@@ -1,5 +1,5 @@
 //! Drops or delays the packets between this machine and the nodes, pods and masters outside of its drill. One kind of connection
-//! stays open, on which the agent asks whether the drill goes on. Other machines, such as that of an administrator, are not
+//! stays open, on which the agent asks whether the drill goes on. Other machines, such as an administrator's, are not
 //! affected.
 
 use std::{collections::BTreeSet, error::Error, fmt::Write, net::SocketAddr, sync::Arc, time::Duration};
@@ -60,6 +60,9 @@ pub async fn isolate(config: &DrillConfig, drill: &Drill, nodes: &Informer<Node>
     }
 }
 
+/// Keeps this node isolated until the drill ends. The addresses in the rules expire after [`CUT_LIFETIME`], and are renewed only
+/// after a master has confirmed that the drill is still running. So the isolation ends by itself if the agent dies or reaches no
+/// master.
 async fn keep_isolated(config: &DrillConfig, drill: &Drill, nodes: &Informer<Node>) -> Result<(), NetworkError> {
     let mut masters = Vec::new();
     for master in &config.masters {

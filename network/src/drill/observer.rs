@@ -1,5 +1,5 @@
-//! Plays the client during a drill: connects to each of its Services several times a second, and reports what fails. It sends no data,
-//! so an application sees no more than it does of a TCP probe.
+//! Plays the client during a drill: connects to each of its Services several times a second, and reports what fails. It sends no
+//! data, so an application sees no more than it does of a TCP probe.
 
 use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
@@ -71,18 +71,26 @@ async fn call_services(drill: &Drill, drills: &Informer<Drill>, observation: wat
 }
 
 async fn call_for_a_second(targets: &[SocketAddr], second: u32, start: Instant) -> FailedSecond {
-    let call = async |position: usize, number: u32| {
-        sleep_until(start + Duration::from_secs(1) * number / CALLS_PER_SECOND).await;
-        let is_connected = matches!(timeout(CALL_TIMEOUT, TcpStream::connect(targets[position])).await, Ok(Ok(_)));
-        u8::try_from(position).ok().filter(|_| !is_connected)
-    };
     let calls = (0..targets.len()).flat_map(|position| (0..CALLS_PER_SECOND).map(move |number| (position, number)));
     let (outcomes, ()) = tokio::join!(
-        join_all(calls.map(|(position, number)| call(position, number))),
+        join_all(calls.map(|(position, number)| call_once(
+            targets[position],
+            position,
+            start + Duration::from_secs(1) * number / CALLS_PER_SECOND
+        ))),
         sleep_until(start + Duration::from_secs(1))
     );
     let mut targets: Vec<u8> = outcomes.into_iter().flatten().collect();
     let failed = u32::try_from(targets.len()).unwrap_or(u32::MAX);
     targets.dedup();
     FailedSecond { second, failed, targets }
+}
+
+/// Connects to `target` at the time `at`. Returns the target's `position` if the connection fails.
+async fn call_once(target: SocketAddr, position: usize, at: Instant) -> Option<u8> {
+    sleep_until(at).await;
+    match timeout(CALL_TIMEOUT, TcpStream::connect(target)).await {
+        Ok(Ok(_)) => None,
+        _ => u8::try_from(position).ok(),
+    }
 }

@@ -20,6 +20,8 @@ pub fn own_key(file: &Path) -> Result<PublicKey, NetworkError> {
     }
     let key = File::open(file).map_err(NetworkError::io(format!("cannot read {}", file.display())))?;
     let public = wg::printed(Command::new("wg").arg("pubkey").stdin(key).output()).ok();
-    let invalid = || NetworkError::Invalid(format!("{} is not a WireGuard key; delete it to generate a new key", file.display()));
-    public.and_then(|key| PublicKey::parse(key.trim())).ok_or_else(invalid)
+    let Some(key) = public.and_then(|key| PublicKey::parse(key.trim())) else {
+        return Err(NetworkError::Invalid(format!("{} is not a WireGuard key; delete it to generate a new key", file.display())));
+    };
+    Ok(key)
 }

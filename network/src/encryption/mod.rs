@@ -60,7 +60,7 @@ impl Encryption {
         &self.public_key
     }
 
-    /// The largest packet that fits through the encryption: without the IP and UDP headers, and those of WireGuard.
+    /// The largest packet that fits through the encryption: without the headers of IP, UDP and WireGuard.
     pub fn mtu(&self, uplink: &Uplink) -> u32 {
         uplink.mtu - if self.node_address.is_ipv4() { 20 } else { 40 } - 8 - 32
     }
@@ -90,8 +90,9 @@ impl Encryption {
                 created => created.map_err(netlink(format!("cannot create interface {name}")))?,
             }
         }
-        let vanished = || NetworkError::Invalid(format!("interface {name} vanished"));
-        let found = interfaces::find(handle, name).await?.ok_or_else(vanished)?;
+        let Some(found) = interfaces::find(handle, name).await? else {
+            return Err(NetworkError::Invalid(format!("interface {name} vanished")));
+        };
         if !found.is_up || found.mtu != mtu {
             let message = LinkUnspec::new_with_index(found.index).mtu(mtu).up().build();
             handle.link().set(message).execute().await.map_err(netlink(format!("cannot set up interface {name}")))?;

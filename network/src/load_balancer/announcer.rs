@@ -37,7 +37,7 @@ const REPAIR_INTERVAL: Duration = Duration::from_secs(5);
 /// How long to collect changes before the nodes are ranked again.
 const BATCH_INTERVAL: Duration = Duration::from_millis(100);
 
-/// This node's place for each address; `None` until the cluster's objects are known.
+/// This node's candidacy for each address; `None` until the cluster's objects are known.
 type Ranks = Option<BTreeMap<IpAddr, Candidacy>>;
 
 /// The value of [`HARDWARE_ADDRESS`](super::HARDWARE_ADDRESS) for the node with the address `own`. `None` if it cannot answer for
@@ -72,7 +72,7 @@ pub async fn follow_services(
 /// As [`follow_services`], on a link that the caller provides. Runs until it is dropped.
 ///
 /// # Errors
-/// Those of the link.
+/// When the link fails.
 pub async fn follow_services_on(
     link: &dyn Link,
     subnet: IpCidr,
@@ -110,31 +110,26 @@ async fn rank_nodes(
     let slices: Arc<Informer<EndpointSlice>> = informers.get();
     let nodes: Arc<Informer<Node>> = informers.get();
     let changed = Arc::new(Notify::new());
-    let notify = |is_relevant: bool, changed: &Notify| {
-        if is_relevant {
-            changed.notify_one();
-        }
-    };
     let on_service = changed.clone();
     let on_slice = changed.clone();
     let on_node = changed.clone();
     let known = Arc::downgrade(&services);
-    services.on_change(move |change| notify(is_service_relevant(change), &on_service));
+    services.on_change(move |change| notify_if(is_service_relevant(change), &on_service));
     slices.on_change(move |change| {
-        notify(known.upgrade().is_some_and(|services| is_slice_relevant(change, &services)), &on_slice);
+        notify_if(known.upgrade().is_some_and(|services| is_slice_relevant(change, &services)), &on_slice);
     });
-    nodes.on_change(move |change| notify(is_node_relevant(change), &on_node));
+    nodes.on_change(move |change| notify_if(is_node_relevant(change), &on_node));
     tokio::join!(services.synced(), slices.synced(), nodes.synced());
     loop {
         let current = avoided.borrow_and_update().clone();
         let evacuated_zone = current.evacuated_zone.clone();
         let cluster = Cluster { services: services.list(), slices: slices.list(), nodes: nodes.list(), evacuated_zone };
-        let mut places = cluster.places(node, subnet);
-        for place in places.values_mut() {
-            place.is_away |= current.is_away;
-            place.is_returning = current.is_returning;
+        let mut candidacies = cluster.candidacies(node, subnet);
+        for candidacy in candidacies.values_mut() {
+            candidacy.is_away |= current.is_away;
+            candidacy.is_returning = current.is_returning;
         }
-        let ranked = Some(places);
+        let ranked = Some(candidacies);
         ranks.send_if_modified(|ranks| {
             let is_new = *ranks != ranked;
             *ranks = ranked;
@@ -205,7 +200,7 @@ impl<'a> Announcer<'a> {
 
     /// Runs until `ranks` is closed.
     async fn run(&mut self, ranks: &mut watch::Receiver<Ranks>) -> Result<(), NetworkError> {
-        // Not in the condition: the sender would wait until the end of the block.
+        // Inside the `if let`, the borrow would last until the end of the block, and would block the sender.
         let known = ranks.borrow_and_update().clone();
         if let Some(known) = known {
             self.set_ranks(&known).await?;
@@ -242,13 +237,17 @@ impl<'a> Announcer<'a> {
             self.give_up(*address).await?;
         }
         self.claims.retain(|address, _| ranks.contains_key(address));
-        for (address, place) in ranks {
+        for (address, candidacy) in ranks {
             let own = self.link.hardware_address();
             let now = self.started.elapsed();
             let claim = self.claims.entry(*address).or_insert_with(|| {
-                if held.contains(address) { Claim::resumed(own, place.clone(), now) } else { Claim::new(own, place.clone()) }
+                if held.contains(address) {
+                    Claim::resumed(own, candidacy.clone(), now)
+                } else {
+                    Claim::new(own, candidacy.clone())
+                }
             });
-            claim.set_place(place.clone());
+            claim.set_candidacy(candidacy.clone());
         }
         // The rules contain every address that this node may ever take, so that taking one needs no other program.
         let addresses: BTreeSet<IpAddr> = ranks.keys().copied().collect();
@@ -313,5 +312,11 @@ impl<'a> Announcer<'a> {
         self.link.remove(address).await?;
         info!(%address, "no longer announcing a load balancer address");
         Ok(())
+    }
+}
+
+fn notify_if(is_relevant: bool, changed: &Notify) {
+    if is_relevant {
+        changed.notify_one();
     }
 }

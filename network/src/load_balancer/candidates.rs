@@ -72,20 +72,14 @@ struct Candidate<'a> {
 }
 
 impl Cluster {
-    /// The place of the node `own` in the line for each address. Addresses for which it can never answer are left out. Only nodes
-    /// in `subnet` hear each other.
-    pub fn places(&self, own: &str, subnet: IpCidr) -> BTreeMap<IpAddr, Candidacy> {
-        let of_family = |family| {
-            self.nodes
-                .iter()
-                .filter_map(|node| candidate(node, subnet, family, self.evacuated_zone.as_deref()))
-                .collect::<Vec<_>>()
-        };
-        let ipv4_nodes = of_family(IpFamily::V4);
-        let ipv6_nodes = of_family(IpFamily::V6);
+    /// The rank of the node `own` among the candidates for each address. Addresses for which it can never answer are left out.
+    /// Only nodes in `subnet` hear each other.
+    pub fn candidacies(&self, own: &str, subnet: IpCidr) -> BTreeMap<IpAddr, Candidacy> {
+        let ipv4_nodes = self.candidate_nodes(subnet, IpFamily::V4);
+        let ipv6_nodes = self.candidate_nodes(subnet, IpFamily::V6);
         let node_addresses: BTreeSet<IpAddr> = self.nodes.iter().flat_map(|node| internal_addresses(node)).collect();
         let local = self.local_endpoints();
-        let mut places = BTreeMap::new();
+        let mut candidacies = BTreeMap::new();
         let mut services: Vec<_> = self.services.iter().filter(|service| is_managed(service)).collect();
         // Of the Services that share an address, one with local endpoints decides.
         services.sort_by_key(|service| is_local(service));
@@ -105,11 +99,17 @@ impl Cluster {
                 if line.is_empty() {
                     continue;
                 }
-                places.remove(&address);
-                places.extend(place_in(&line, own).map(|place| (address, place)));
+                candidacies.remove(&address);
+                if let Some(candidacy) = candidacy_in(&line, own) {
+                    candidacies.insert(address, candidacy);
+                }
             }
         }
-        places
+        candidacies
+    }
+
+    fn candidate_nodes(&self, subnet: IpCidr, family: IpFamily) -> Vec<Candidate<'_>> {
+        self.nodes.iter().filter_map(|node| candidate(node, subnet, family, self.evacuated_zone.as_deref())).collect()
     }
 
     /// For each Service with `externalTrafficPolicy: Local`: the nodes that have endpoints of it.
@@ -186,15 +186,14 @@ fn candidate<'a>(node: &'a Node, subnet: IpCidr, family: IpFamily, evacuated_zon
 /// The candidates in their order. It changes little when a node comes or goes (rendezvous hashing). The best node of
 /// each zone comes before all others, so that the next in line survives the failure of a zone.
 fn line(address: IpAddr, mut candidates: Vec<Candidate<'_>>) -> Vec<Candidate<'_>> {
-    let score = |node: &str| xxh3_64(format!("{address} {node}").as_bytes());
-    candidates.sort_by_cached_key(|node| (node.suitability, score(node.name), node.name.to_owned()));
+    candidates.sort_by_cached_key(|node| (node.suitability, rendezvous_hash(address, node.name), node.name.to_owned()));
     let mut zones = BTreeSet::new();
     let mut ranked: Vec<(Candidate<'_>, bool)> = candidates.into_iter().map(|node| (node, !zones.insert(node.zone))).collect();
     ranked.sort_by_key(|(node, is_zone_taken)| (node.suitability, *is_zone_taken));
     ranked.into_iter().map(|(node, _)| node).collect()
 }
 
-fn place_in(line: &[Candidate<'_>], own: &str) -> Option<Candidacy> {
+fn candidacy_in(line: &[Candidate<'_>], own: &str) -> Option<Candidacy> {
     let (first, others) = line.split_first()?;
     let must_leave = |node: &Candidate<'_>| node.suitability == Suitability::Evacuated && first.suitability == Suitability::Good;
     if first.name == own {
@@ -204,6 +203,11 @@ fn place_in(line: &[Candidate<'_>], own: &str) -> Option<Candidacy> {
     }
     let rank = line.iter().position(|node| node.name == own)?;
     Some(Candidacy { rank, is_away: must_leave(&line[rank]), ..Candidacy::default() })
+}
+
+/// Gives each address its own order of the nodes. Every node computes the same order.
+fn rendezvous_hash(address: IpAddr, node: &str) -> u64 {
+    xxh3_64(format!("{address} {node}").as_bytes())
 }
 
 #[cfg(test)]
@@ -245,7 +249,8 @@ mod tests {
     /// The numbers of the nodes, in line.
     fn line_of(cluster: &Cluster) -> Vec<u8> {
         let subnet = "192.0.2.0/24".parse().unwrap();
-        let rank = |number: u8| cluster.places(&format!("node-{number}"), subnet).get(&ADDRESS).map(|place| place.rank);
+        let rank =
+            |number: u8| cluster.candidacies(&format!("node-{number}"), subnet).get(&ADDRESS).map(|candidacy| candidacy.rank);
         let mut line: Vec<(Rank, u8)> = (1..100).filter_map(|number| Some((rank(number)?, number))).collect();
         line.sort_unstable();
         assert!(line.iter().enumerate().all(|(position, (rank, _))| position == *rank), "each rank has one node: {line:?}");
@@ -286,8 +291,8 @@ mod tests {
         nodes[usize::from(line[1]) - 1] = node(line[1], "zone-a", "Unknown");
         let unreadable = BTreeMap::from([(HARDWARE_ADDRESS.to_owned(), "02:ab".to_owned())]);
         Arc::make_mut(&mut nodes[usize::from(line[2]) - 1]).metadata.annotations = Some(unreadable);
-        let places = cluster(nodes).places(&format!("node-{}", line[0]), "192.0.2.0/24".parse().unwrap());
-        assert_eq!(places[&ADDRESS].equals, BTreeSet::from([MacAddress([2, 0xab, 0, 0, 0, line[3]])]));
+        let candidacies = cluster(nodes).candidacies(&format!("node-{}", line[0]), "192.0.2.0/24".parse().unwrap());
+        assert_eq!(candidacies[&ADDRESS].equals, BTreeSet::from([MacAddress([2, 0xab, 0, 0, 0, line[3]])]));
     }
 
     #[test]
@@ -325,8 +330,8 @@ mod tests {
         let mut cluster = cluster(vec![node(1, "zone-a", "True"), Arc::new(dual_stack)]);
         Arc::make_mut(&mut cluster.services[0]).status =
             serde_json::from_value(json!({"loadBalancer": {"ingress": [{"ip": "fd00::200"}]}})).unwrap();
-        let places = |node| cluster.places(node, "192.0.2.0/24".parse().unwrap());
-        assert_eq!(places("node-1"), BTreeMap::new());
-        assert_eq!(places("node-2"), BTreeMap::from([("fd00::200".parse().unwrap(), Candidacy::default())]));
+        let candidacies = |node| cluster.candidacies(node, "192.0.2.0/24".parse().unwrap());
+        assert_eq!(candidacies("node-1"), BTreeMap::new());
+        assert_eq!(candidacies("node-2"), BTreeMap::from([("fd00::200".parse().unwrap(), Candidacy::default())]));
     }
 }

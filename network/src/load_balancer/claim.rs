@@ -74,7 +74,7 @@ pub enum Action {
 #[derive(Debug)]
 pub struct Claim {
     own: MacAddress,
-    place: Candidacy,
+    candidacy: Candidacy,
     state: ClaimRole,
 }
 
@@ -130,13 +130,13 @@ impl Conflict {
 
 impl Claim {
     /// `own` is the hardware address of this node's interface.
-    pub fn new(own: MacAddress, place: Candidacy) -> Self {
-        Self { own, place, state: ClaimRole::Watching(Watch::default()) }
+    pub fn new(own: MacAddress, candidacy: Candidacy) -> Self {
+        Self { own, candidacy, state: ClaimRole::Watching(Watch::default()) }
     }
 
     /// The claim to an address that this node has already, from before a restart.
-    pub fn resumed(own: MacAddress, place: Candidacy, now: Duration) -> Self {
-        Self { own, place, state: ClaimRole::Holding(Hold { probes_left: PROBES_AFTER_RESTART, ..Hold::new(now) }) }
+    pub fn resumed(own: MacAddress, candidacy: Candidacy, now: Duration) -> Self {
+        Self { own, candidacy, state: ClaimRole::Holding(Hold { probes_left: PROBES_AFTER_RESTART, ..Hold::new(now) }) }
     }
 
     /// Whether this node answers for the address.
@@ -144,39 +144,45 @@ impl Claim {
         matches!(self.state, ClaimRole::Holding(_))
     }
 
-    pub fn set_place(&mut self, place: Candidacy) {
-        if self.place.rank != place.rank
+    pub fn set_candidacy(&mut self, candidacy: Candidacy) {
+        if self.candidacy.rank != candidacy.rank
             && let ClaimRole::Watching(watch) = &mut self.state
         {
             (watch.has_lost, watch.answered_since) = (false, None);
         }
-        self.place = place;
+        self.candidacy = candidacy;
     }
 
     /// To be called every [`TICK`], after all packets that have arrived.
+    ///
+    /// A watching node probes the holder. It takes the address when as many probes go unanswered as its rank allows, or when it
+    /// is ranked first and may preempt the holder. A holding node repeats its announcements, and probes for other holders.
     pub fn tick(&mut self, now: Duration) -> Vec<Action> {
         match &mut self.state {
             ClaimRole::Watching(watch) => {
-                // One lost packet must not move the address, so the first in line is as patient with its equal as the second.
-                let watches_equal = watch.holder.is_some_and(|holder| self.place.equals.contains(&holder));
-                let rank = if watches_equal { 1 } else { self.place.rank };
+                // One lost packet must not move the address, so the first candidate waits for an equal holder as long as the
+                // second does.
+                let watches_equal = watch.holder.is_some_and(|holder| self.candidacy.equals.contains(&holder));
+                let rank = if watches_equal { 1 } else { self.candidacy.rank };
                 let Some(limit) = UNANSWERED_PROBES.get(rank) else { return Vec::new() };
-                let watches_evacuated = watch.holder.is_some_and(|holder| self.place.evacuated.contains(&holder));
+                let watches_evacuated = watch.holder.is_some_and(|holder| self.candidacy.evacuated.contains(&holder));
                 let preempts = rank == 0 && !watch.has_lost && (watches_evacuated || watch.has_waited_to_preempt(now));
                 if watch.next_probe_is_due(*limit) && !preempts {
                     return watch.probes();
                 }
-                self.state = ClaimRole::Holding(Hold { announcements: 1, was_vacant: self.place.is_returning, ..Hold::new(now) });
+                self.state =
+                    ClaimRole::Holding(Hold { announcements: 1, was_vacant: self.candidacy.is_returning, ..Hold::new(now) });
                 vec![Action::Take, Action::Announce]
             }
             ClaimRole::Holding(hold) => {
-                hold.was_vacant &= self.place.is_returning;
-                if self.place.is_away && !hold.was_vacant {
-                    // It looks out for the node that the clients use, and no longer draws them away from it.
-                    (hold.next_check, hold.announcements) = (now, ANNOUNCE_AFTER.len());
+                hold.was_vacant &= self.candidacy.is_returning;
+                if self.candidacy.is_away && !hold.was_vacant {
+                    // Probe for the node that the clients use, and stop announcing, which would draw them away from it.
+                    hold.next_check = now;
+                    hold.announcements = ANNOUNCE_AFTER.len();
                 }
                 let mut actions = hold.tick(now);
-                hold.ticks_since_return = if self.place.is_returning { hold.ticks_since_return + 1 } else { 0 };
+                hold.ticks_since_return = if self.candidacy.is_returning { hold.ticks_since_return + 1 } else { 0 };
                 if ANNOUNCE_AFTER_RETURN_TICKS.contains(&hold.ticks_since_return) {
                     actions.push(Action::Announce);
                 }
@@ -189,20 +195,21 @@ impl Claim {
     pub fn hear(&mut self, from: MacAddress, now: Duration) -> Vec<Action> {
         match &mut self.state {
             ClaimRole::Watching(watch) => {
-                let is_equal = self.place.equals.contains(&from);
+                let is_equal = self.candidacy.equals.contains(&from);
                 watch.answered_since = if is_equal { None } else { watch.answered_since.or(Some(now)) };
                 (watch.holder, watch.is_pending, watch.unanswered) = (Some(from), false, 0);
                 Vec::new()
             }
             ClaimRole::Holding(hold) => {
                 let contested = hold.contest(from, now);
-                let is_outranked = match self.place.rank {
+                let is_outranked = match self.candidacy.rank {
                     0 => contested >= FIRST_YIELDS_AFTER && from < self.own,
                     1 => contested >= SECOND_YIELDS_AFTER,
                     _ => contested >= LATER_YIELD_AFTER,
                 };
-                if is_outranked || (self.place.is_away && !hold.was_vacant) || hold.probes_left > 0 {
-                    let watch = Watch { holder: Some(from), has_lost: is_outranked && self.place.rank == 0, ..Watch::default() };
+                if is_outranked || (self.candidacy.is_away && !hold.was_vacant) || hold.probes_left > 0 {
+                    let watch =
+                        Watch { holder: Some(from), has_lost: is_outranked && self.candidacy.rank == 0, ..Watch::default() };
                     self.state = ClaimRole::Watching(watch);
                     return vec![Action::GiveUp];
                 }
@@ -223,10 +230,13 @@ impl Watch {
         self.unanswered < limit
     }
 
-    /// After a miss, everybody is asked too, because the address may have moved.
+    /// The probes to send next. After an unanswered probe, one is broadcast as well, because the address may have moved.
     fn probes(&self) -> Vec<Action> {
-        let mut probes = vec![Action::Probe(self.holder.filter(|_| self.unanswered == 0))];
-        if self.unanswered > 0 && self.holder.is_some() {
+        if self.unanswered == 0 {
+            return vec![Action::Probe(self.holder)];
+        }
+        let mut probes = vec![Action::Probe(None)];
+        if self.holder.is_some() {
             probes.extend([Action::Probe(self.holder); REPEATED_PROBES]);
         }
         probes
@@ -252,7 +262,8 @@ impl Hold {
 
     fn tick(&mut self, now: Duration) -> Vec<Action> {
         if self.probes_left > 0 {
-            (self.probes_left, self.since) = (self.probes_left - 1, now);
+            self.probes_left -= 1;
+            self.since = now;
             return vec![Action::Probe(None)];
         }
         let mut actions = Vec::new();

@@ -34,7 +34,7 @@ impl Network {
     fn new(macs: &[u8]) -> Self {
         let node = |(rank, mac): (usize, &u8)| {
             let mac = MacAddress([2, 0, 0, 0, 0, *mac]);
-            Node { mac, claim: Claim::new(mac, place(rank)), has_address: false, is_running: true, agent_runs: true, part: 0 }
+            Node { mac, claim: Claim::new(mac, candidacy(rank)), has_address: false, is_running: true, agent_runs: true, part: 0 }
         };
         // A clock that starts at zero would hide mistakes.
         Self {
@@ -117,24 +117,27 @@ impl Network {
         let now = self.now;
         let node = &mut self.nodes[index];
         node.is_running = true;
-        node.claim =
-            if node.has_address { Claim::resumed(node.mac, place(index), now) } else { Claim::new(node.mac, place(index)) };
+        node.claim = if node.has_address {
+            Claim::resumed(node.mac, candidacy(index), now)
+        } else {
+            Claim::new(node.mac, candidacy(index))
+        };
     }
 
     /// Tells the first in line that all others are as suitable.
     fn make_equal(&mut self) {
         let equals = self.nodes[1..].iter().map(|node| node.mac).collect();
-        self.nodes[0].claim.set_place(Candidacy { equals, ..place(0) });
+        self.nodes[0].claim.set_candidacy(Candidacy { equals, ..candidacy(0) });
     }
 
     fn cut_off(&mut self, index: usize) {
         let node = &mut self.nodes[index];
         node.part = 1;
-        node.claim.set_place(Candidacy { is_away: true, ..node.claim.place.clone() });
+        node.claim.set_candidacy(Candidacy { is_away: true, ..node.claim.candidacy.clone() });
     }
 }
 
-fn place(rank: Rank) -> Candidacy {
+fn candidacy(rank: Rank) -> Candidacy {
     Candidacy { rank, ..Candidacy::default() }
 }
 
@@ -177,7 +180,7 @@ fn a_node_that_comes_back_leaves_the_address_to_its_equal() {
     assert_eq!((network.holders(), network.announced.len()), (vec![1], 0));
 
     // The other one is no longer as suitable.
-    network.nodes[0].claim.set_place(place(0));
+    network.nodes[0].claim.set_candidacy(candidacy(0));
     network.run(9 * SECOND);
     assert_eq!(network.holders(), [1]);
     network.run(3 * SECOND);
@@ -204,8 +207,8 @@ fn the_address_leaves_an_evacuated_zone_at_once() {
     let mut network = Network::new(&[1, 2]);
     network.run(5 * SECOND);
     let evacuated = [network.nodes[0].mac].into();
-    network.nodes[0].claim.set_place(Candidacy { is_away: true, ..place(1) });
-    network.nodes[1].claim.set_place(Candidacy { evacuated, ..place(0) });
+    network.nodes[0].claim.set_candidacy(Candidacy { is_away: true, ..candidacy(1) });
+    network.nodes[1].claim.set_candidacy(Candidacy { evacuated, ..candidacy(0) });
     network.run(TICK);
     assert_eq!(network.holders(), [1]);
 }
@@ -256,7 +259,7 @@ fn the_last_holder_announces_the_address_after_all_nodes_were_cut_off_from_each_
     network.announced.clear();
     for node in &mut network.nodes {
         node.part = 0;
-        node.claim.place.is_returning = true;
+        node.claim.candidacy.is_returning = true;
     }
     network.run(SECOND);
     assert_eq!((network.holders().len(), Vec::from_iter(network.announced.clone())), (1, network.holders()));
@@ -265,7 +268,7 @@ fn the_last_holder_announces_the_address_after_all_nodes_were_cut_off_from_each_
 #[test]
 fn a_holder_has_the_last_word_after_a_node_that_cannot_hear_it() {
     let [own, deaf] = [1, 2].map(|last| MacAddress([2, 0, 0, 0, 0, last]));
-    let mut claim = Claim::new(own, place(0));
+    let mut claim = Claim::new(own, candidacy(0));
     let mut now = Duration::from_secs(1000);
     for _ in 0..50 {
         now += TICK;
@@ -297,7 +300,7 @@ fn the_second_and_the_third_may_die_together_with_the_first() {
     (0..3).for_each(|index| network.kill(index));
     network.run(5 * SECOND);
     assert_eq!(network.holders(), [0; 0], "the fourth waits for a new ranking");
-    network.nodes[3].claim.set_place(place(0));
+    network.nodes[3].claim.set_candidacy(candidacy(0));
     network.run(SECOND);
     assert_eq!(network.holders(), [3]);
 }
@@ -310,7 +313,7 @@ fn a_node_keeps_its_address_while_its_agent_restarts() {
     network.run(60 * SECOND);
     assert_eq!(network.holders(), [0]);
     network.nodes[0].agent_runs = true;
-    network.nodes[0].claim = Claim::resumed(network.nodes[0].mac, place(0), network.now);
+    network.nodes[0].claim = Claim::resumed(network.nodes[0].mac, candidacy(0), network.now);
     network.run(10 * SECOND);
     assert_eq!(network.holders(), [0]);
 }
@@ -319,7 +322,7 @@ fn a_node_keeps_its_address_while_its_agent_restarts() {
 fn two_nodes_that_both_believe_to_be_first_agree() {
     for macs in [[1, 2], [2, 1]] {
         let mut network = Network::new(&macs);
-        network.nodes[1].claim = Claim::new(network.nodes[1].mac, place(0));
+        network.nodes[1].claim = Claim::new(network.nodes[1].mac, candidacy(0));
         network.nodes[1].part = 1;
         network.run(10 * SECOND);
         assert_eq!(network.holders(), [0, 1]);
@@ -336,7 +339,7 @@ fn a_node_without_an_agent_is_not_fought_forever() {
     network.run(SECOND);
     network.nodes[0].agent_runs = false;
     // A new ranking no longer counts on the node.
-    network.nodes[1].claim.set_place(place(0));
+    network.nodes[1].claim.set_candidacy(candidacy(0));
     network.run(20 * SECOND);
     network.packets = 0;
     network.run(60 * SECOND);
@@ -363,7 +366,7 @@ proptest! {
         }
         (0..4).for_each(|node| network.nodes[node].part = 0);
         network.run(SECOND);
-        (0..4).for_each(|node| network.nodes[node].claim.place.is_away = false);
+        (0..4).for_each(|node| network.nodes[node].claim.candidacy.is_away = false);
         network.run(30 * SECOND);
         let first = (0..4).find(|node| network.nodes[*node].is_running);
         // The fourth in line takes an address only after a new ranking.

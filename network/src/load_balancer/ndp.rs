@@ -41,7 +41,10 @@ pub fn parse_advertisement(message: &[u8]) -> Option<(MacAddress, Ipv6Addr)> {
     let (header, message) = message.split_first_chunk::<8>()?;
     let (address, options) = message.split_first_chunk::<16>()?;
     let mac = options.strip_prefix(&TARGET_MAC_OPTION)?.first_chunk()?;
-    header.starts_with(&[ADVERTISEMENT, 0]).then_some((MacAddress(*mac), Ipv6Addr::from(*address)))
+    if !header.starts_with(&[ADVERTISEMENT, 0]) {
+        return None;
+    }
+    Some((MacAddress(*mac), Ipv6Addr::from(*address)))
 }
 
 #[cfg(test)]

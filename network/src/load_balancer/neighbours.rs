@@ -84,9 +84,9 @@ impl Neighbours {
     pub fn announce(&self, address: IpAddr) {
         match address {
             IpAddr::V4(address) => {
-                ArpPacket::announcements(self.own, address)
-                    .iter()
-                    .for_each(|packet| self.send_arp(packet, MacAddress::BROADCAST));
+                for packet in &ArpPacket::announcements(self.own, address) {
+                    self.send_arp(packet, MacAddress::BROADCAST);
+                }
             }
             IpAddr::V6(address) => self.send_ndp(&ndp::announcement(self.own, address)),
         }
@@ -157,7 +157,7 @@ fn arp_address(interface: u32) -> io::Result<LinkAddr> {
         sll_addr: [0; 8],
     };
     let length = size_of::<libc::sockaddr_ll>() as libc::socklen_t;
-    // SAFETY: the pointer leads to a whole `sockaddr_ll` with the family of one, and is only read during the call. `nix` has no safe
-    // way to create a `LinkAddr`.
+    // SAFETY: the pointer leads to a whole `sockaddr_ll` with the family of one, and is only read during the call. `nix` has no
+    // safe way to create a `LinkAddr`.
     unsafe { LinkAddr::from_raw((&raw const address).cast(), Some(length)) }.ok_or_else(invalid)
 }

@@ -15,8 +15,7 @@ const INGRESS_NGINX: &str = "ingress-nginx";
 /// Has the label and the ports of CoreDNS' pods, which the policies of most charts name.
 pub fn dns_server(service: &Service) -> PeerGroup {
     let addresses = service.spec.iter().flat_map(|spec| spec.cluster_ips.iter().flatten());
-    let port = |name: &str, protocol: &str| NamedPort { name: name.to_owned(), protocol: protocol.to_owned(), port: 53 };
-    let ports = vec![port("dns", "UDP"), port("dns-tcp", "TCP")];
+    let ports = vec![dns_port("dns", "UDP"), dns_port("dns-tcp", "TCP")];
     PeerGroup { ports, ..system_peer("kube-dns", addresses.filter_map(|address| address.parse().ok()).collect()) }
 }
 
@@ -35,8 +34,8 @@ pub fn ingress_nginx_front() -> ObjectKey {
     ObjectKey::new(NAMESPACE, INGRESS_NGINX)
 }
 
-/// The gateways with the namespace and the labels that the chart of ingress-nginx gives its pods, and the labels of that namespace
-/// in case it has been deleted.
+/// The gateways with the namespace and the labels that the chart of ingress-nginx gives its pods, and the labels of that
+/// namespace in case it has been deleted.
 pub fn as_ingress_nginx(gateways: &PeerGroup) -> (PeerGroup, LabelMap) {
     let labels = [("name", INGRESS_NGINX), ("instance", INGRESS_NGINX), ("component", "controller")];
     let labels = labels.map(|(key, value)| (format!("app.kubernetes.io/{key}"), value.to_owned())).into();
@@ -48,4 +47,8 @@ pub fn as_ingress_nginx(gateways: &PeerGroup) -> (PeerGroup, LabelMap) {
 fn system_peer(name: &str, addresses: Vec<IpAddr>) -> PeerGroup {
     let labels = [("k8s-app".to_owned(), name.to_owned())].into();
     PeerGroup { namespace: NAMESPACE.to_owned(), labels, ports: Vec::new(), addresses }
+}
+
+fn dns_port(name: &str, protocol: &str) -> NamedPort {
+    NamedPort { name: name.to_owned(), protocol: protocol.to_owned(), port: 53 }
 }

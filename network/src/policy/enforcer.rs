@@ -116,8 +116,10 @@ impl Enforcer {
     /// `None` if there is no policy, or the last one is deleted meanwhile.
     async fn wait_for_peers(&mut self) -> Option<Arc<Selectable>> {
         while !self.policies.list().is_empty() {
-            let watch = || Arc::new(Selectable::watch(&self.informers, &self.config.node_name, &self.policies));
-            let selectable = self.selectable.get_or_insert_with(watch).clone();
+            let selectable = self
+                .selectable
+                .get_or_insert_with(|| Arc::new(Selectable::watch(&self.informers, &self.config.node_name, &self.policies)))
+                .clone();
             tokio::select! {
                 biased;
                 () = selectable.synced(&self.policies) => {}
@@ -128,6 +130,9 @@ impl Enforcer {
         None
     }
 
+    /// Collects everything that the ruleset is built from. Also returns the numbers of the attached pods that the ruleset covers.
+    /// A pod whose object has not arrived yet is left out of these numbers if its namespace has policies, because its labels are
+    /// unknown.
     fn inputs(&self, policies: Vec<Arc<Policy>>, objects: &Selectable, pods: Vec<AttachedPod>) -> (Inputs, BTreeSet<u64>) {
         let node_name = &self.config.node_name;
         let mut inputs = Inputs { policies, ..Inputs::default() };
@@ -154,7 +159,9 @@ impl Enforcer {
         }
         inputs.gateways.clone_from(&gateways.addresses);
         inputs.built_in.push(gateways);
-        inputs.built_in.extend(objects.dns_server().filter(|_| self.config.serves_dns));
+        if self.config.serves_dns {
+            inputs.built_in.extend(objects.dns_server());
+        }
         let own_node = objects.nodes.get(&ObjectKey::new("", node_name));
         inputs.own_gateway = built_in::gateways(own_node.as_deref().into_iter()).addresses;
         (inputs, admitted)

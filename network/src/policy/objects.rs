@@ -28,10 +28,10 @@ use trireme_placement::{
 use super::{built_in, model::Policy};
 use crate::dns::{SERVICE_NAME, SERVICE_NAMESPACE};
 
-/// If no master answers that often, a pod starts with the policies that this node knows.
-const QUESTIONS: usize = 3;
-const QUESTION_TIMEOUT: Duration = Duration::from_secs(2);
-const QUESTION_PAUSE: Duration = Duration::from_millis(500);
+/// After this many failed requests, a pod starts with the policies that this node knows.
+const MAX_FAILED_REQUESTS: usize = 3;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,12 +88,15 @@ impl Policies {
         self.parsed.lock().values().map(|(_, policy)| policy.clone()).collect()
     }
 
-    /// Waits until this node knows the policies that the namespace has now. Their watch may be behind that of the pods.
+    /// Waits until this node knows the policies that the namespace has now. The policy watch may lag behind the pod watch.
+    ///
+    /// Lists the namespace's policies until the watch has delivered all of them. After [`MAX_FAILED_REQUESTS`], it goes on with
+    /// the policies that it knows. Returns [`Support::Missing`] if the masters do not serve what enforcement needs.
     pub async fn catch_up(&self, namespace: &str) -> Support {
         let api: Api<NetworkPolicy> = Api::namespaced(self.client.clone(), namespace);
         let mut failures = 0;
-        while failures < QUESTIONS {
-            let response = timeout(QUESTION_TIMEOUT, api.list_metadata(&ListParams::default())).await;
+        while failures < MAX_FAILED_REQUESTS {
+            let response = timeout(REQUEST_TIMEOUT, api.list_metadata(&ListParams::default())).await;
             if let Ok(response) = &response
                 && response.as_ref().err().is_none_or(is_unsupported)
             {
@@ -108,7 +111,7 @@ impl Policies {
                 Ok(Ok(_)) => sleep(CATCH_UP_PAUSE).await,
                 _ => {
                     failures += 1;
-                    sleep(QUESTION_PAUSE).await;
+                    sleep(RETRY_DELAY).await;
                 }
             }
         }
@@ -116,7 +119,7 @@ impl Policies {
             return Support::Enforced;
         }
         let slices: Api<PeerSlice> = Api::all(self.client.clone());
-        match timeout(QUESTION_TIMEOUT, slices.list(&ListParams::default().limit(1))).await {
+        match timeout(REQUEST_TIMEOUT, slices.list(&ListParams::default().limit(1))).await {
             Ok(Err(error)) if is_unsupported(&error) => Support::Missing,
             _ => Support::Enforced,
         }

@@ -1,8 +1,8 @@
 //! The sets and chains that the policies need on this node. No I/O.
 //!
 //! A map leads from the address of an isolated pod to its chain. The chain returns if a rule allows the connection, and drops it
-//! otherwise. A chain is named after its rules, and a set after what it selects. So pods with the same policies share a chain, and
-//! when pods come and go, only elements change.
+//! otherwise. A chain is named after its rules, and a set after what it selects. So pods with the same policies share a chain,
+//! and when pods come and go, only elements change.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -298,11 +298,7 @@ fn hashed_name(prefix: &str, content: &impl Debug) -> String {
 }
 
 fn port_list(ranges: Vec<RangeInclusive<u128>>) -> String {
-    let text = |range: RangeInclusive<u128>| match range.into_inner() {
-        (first, last) if first == last => first.to_string(),
-        (first, last) => format!("{first}-{last}"),
-    };
-    match &merged(ranges).into_iter().map(text).collect::<Vec<_>>()[..] {
+    match &merged(ranges).into_iter().map(range_text).collect::<Vec<_>>()[..] {
         [only] => only.clone(),
         several => format!("{{ {} }}", several.join(", ")),
     }
@@ -352,6 +348,11 @@ fn merged(mut ranges: Vec<RangeInclusive<u128>>) -> Vec<RangeInclusive<u128>> {
         }
     }
     merged
+}
+
+fn range_text(range: RangeInclusive<u128>) -> String {
+    let (first, last) = range.into_inner();
+    if first == last { first.to_string() } else { format!("{first}-{last}") }
 }
 
 #[cfg(test)]

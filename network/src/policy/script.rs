@@ -7,15 +7,15 @@ use crate::pod_link::VETH_PREFIX;
 
 pub const TABLE: &str = "trireme-policies";
 
-/// Works also if there is no table.
+/// The script succeeds even if there is no table.
 pub fn deletion() -> String {
     format!("add table inet {TABLE}\ndelete table inet {TABLE}\n")
 }
 
 /// Replaces the table. Packets see the old one or the new one.
 ///
-/// The hooks come after Services have changed a packet's destination, and before anything changes its source. What the node itself
-/// sends to its pods, such as probes, passes unchecked.
+/// The hooks come after Services have changed a packet's destination, and before anything changes its source. What the node
+/// itself sends to its pods, such as probes, passes unchecked.
 pub fn replacement(wanted: &Ruleset) -> String {
     let each = |rule: fn(&Version) -> String| VERSIONS.iter().map(rule).collect::<Vec<_>>().join("\n");
     let itself = each(|Version { keyword, suffix, .. }| format!("{keyword} saddr . {keyword} daddr @itself{suffix} accept"));

@@ -46,9 +46,12 @@ impl Window {
     /// `None` until enough rounds have ended.
     pub fn link(&self, zone: &str) -> Option<Link> {
         let rounds = self.ended.len();
+        if rounds < MIN_ROUNDS {
+            return None;
+        }
         let mut times: Vec<Duration> = self.ended.iter().flatten().copied().collect();
         times.sort_unstable();
-        let median = times.get(times.len() / 2).filter(|_| rounds >= MIN_ROUNDS)?;
+        let median = times.get(times.len() / 2)?;
         Some(Link {
             zone: zone.to_owned(),
             loss_percent: (rounds.saturating_sub(times.len()) * 100 / rounds) as u32,

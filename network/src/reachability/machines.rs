@@ -64,9 +64,10 @@ impl Machines {
         for machine in all.values() {
             by_zone.entry(machine.zone.clone()).or_default().push(machine.clone());
         }
-        let Some(own) = all.get(own_name).filter(|_| (2..=MAX_PROBED_ZONES).contains(&by_zone.len())) else {
+        if !(2..=MAX_PROBED_ZONES).contains(&by_zone.len()) {
             return Machines::default();
-        };
+        }
+        let Some(own) = all.get(own_name) else { return Machines::default() };
         let own_position = by_zone[&own.zone].partition_point(|machine| machine.name < own.name);
         Machines { own_zone: own.zone.clone(), own_position, by_zone }
     }
@@ -101,7 +102,8 @@ impl Machines {
         (0..count).map(move |step| &machines[(first + step * others / count) % machines.len()])
     }
 
-    /// A small zone's nodes probe more machines of a somewhat larger one, so that each machine there has a witness outside its zone.
+    /// A small zone's nodes probe more machines of a somewhat larger one, so that each machine there has a witness outside its
+    /// zone.
     fn usual_count(&self, machines: &[Machine]) -> usize {
         let share = machines.len().div_ceil(self.by_zone[&self.own_zone].len());
         let count = if machines.len() <= USUAL_TARGETS + FURTHER_TARGETS { share.max(USUAL_TARGETS) } else { USUAL_TARGETS };

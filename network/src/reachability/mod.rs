@@ -81,6 +81,9 @@ pub async fn run(
     );
 }
 
+/// Probes other machines in rounds. Each round takes in the responses to the previous probes, sends new probes, and then
+/// publishes the machines to avoid and what this node reports about its peers. Without targets, it waits until the machines
+/// change.
 async fn probe(
     config: &ReachabilityConfig,
     echoes: &dyn Echoes,
@@ -110,7 +113,7 @@ async fn probe(
             echoes.send(address, echo);
         }
         for address in round.handshakes {
-            handshakes.spawn(shake_hands(address));
+            handshakes.spawn(try_connect(address));
         }
         let view = observer.view(&known);
         let evacuation = evacuations.get(&ObjectKey::new("", EVACUATION_NAME)).map(|evacuation| evacuation.spec.clone());
@@ -122,7 +125,7 @@ async fn probe(
             avoided.send_replace(Arc::new(changed));
         }
         let links = reported_links.update(links);
-        let current = known.has_targets().then(|| Testimony::of(view, links, &known, config.is_hollow));
+        let current = known.has_targets().then(|| Testimony::from_view(view, links, &known, config.is_hollow));
         testimony.send_if_modified(|last| std::mem::replace(last, current.clone()) != current);
         if known.has_targets() {
             sleep(ROUND).await;
@@ -145,10 +148,11 @@ pub async fn open_socket(is_ipv4: bool, token: u32) -> impl Echoes {
 }
 
 /// Returns the address if its machine is there. A refusal shows that as well as a connection does.
-async fn shake_hands(address: SocketAddr) -> Option<SocketAddr> {
+async fn try_connect(address: SocketAddr) -> Option<SocketAddr> {
     match timeout(HANDSHAKE_TIMEOUT, TcpConnection::connect(address)).await.ok()? {
         Ok(_) => Some(address),
-        Err(error) => (error.kind() == io::ErrorKind::ConnectionRefused).then_some(address),
+        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => Some(address),
+        Err(_) => None,
     }
 }
 

@@ -144,6 +144,9 @@ impl Observer {
         round
     }
 
+    /// Summarizes the health of the probed machines. Another zone counts as silent if at least one of its probed machines is
+    /// silent and none is known to be alive. Unanswered echoes are reported only if some machine in another zone responds to
+    /// echoes, because a firewall between the zones may drop them all.
     pub fn view(&self, machines: &Machines) -> View {
         let mut view = View::default();
         if self.probed.values().all(|probed| probed.health() == Health::Alive) {
@@ -153,7 +156,8 @@ impl Observer {
         let mut do_echoes_cross_zones = false;
         for zone in machines.by_zone.keys() {
             let is_other_zone = *zone != machines.own_zone;
-            let targets = machines.usual_targets(zone).chain(machines.further_targets(zone).filter(|_| is_other_zone));
+            let further_targets = if is_other_zone { Some(machines.further_targets(zone)) } else { None };
+            let targets = machines.usual_targets(zone).chain(further_targets.into_iter().flatten());
             let seen: Vec<(&Machine, Health)> =
                 targets.filter_map(|machine| Some((machine, self.probed.get(&machine.agent.ip())?.health()))).collect();
             let names = |wanted: &'static [Health]| {

@@ -32,7 +32,7 @@ pub struct Testimony {
 }
 
 impl Testimony {
-    pub fn of(view: View, links: &[Link], machines: &Machines, hollow: bool) -> Testimony {
+    pub fn from_view(view: View, links: &[Link], machines: &Machines, hollow: bool) -> Testimony {
         let about_itself = ProbeReport { hollow, partial_drills: !hollow, ..ProbeReport::default() };
         if view.is_isolated {
             return Testimony { report: ProbeReport { isolated: true, ..about_itself }, is_repeated: true };

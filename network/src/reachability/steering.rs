@@ -38,12 +38,12 @@ pub struct Warnings {
 
 #[derive(Debug, Default)]
 pub struct Steering {
-    /// For how many more rounds each place would be avoided if it answered now.
+    /// For how many more rounds each domain would be avoided if it answered now.
     remaining: BTreeMap<FailureDomain, u32>,
     /// The same for this node's own zone.
     own_remaining: u32,
-    /// The silent and the returning places of the last round.
-    places: [BTreeSet<FailureDomain>; 2],
+    /// The silent and the returning domains of the last round.
+    domains: [BTreeSet<FailureDomain>; 2],
     warnings: Warnings,
     machines: Arc<Machines>,
     avoided: Avoided,
@@ -51,6 +51,9 @@ pub struct Steering {
 
 impl Steering {
     /// Returns the machines to avoid, if they have changed.
+    ///
+    /// A machine or zone that responds again counts as returning for some more rounds. If all other zones were silent, and there
+    /// are at least two, this node's own zone was cut off. Then the own zone counts as returning, and the others do not.
     pub fn next_round(&mut self, view: &View, warnings: Warnings, machines: &Arc<Machines>) -> Option<Avoided> {
         let zones = view.silent_zones.iter().cloned().map(FailureDomain::Zone);
         let silent: BTreeSet<FailureDomain> = zones.chain(view.silent.iter().cloned().map(FailureDomain::Machine)).collect();
@@ -58,30 +61,30 @@ impl Steering {
         let other_zones = machines.by_zone.len().saturating_sub(1);
         let is_cut_off = other_zones >= 2 && view.silent_zones.len() == other_zones;
         self.own_remaining = count(self.own_remaining, is_cut_off);
-        for place in &silent {
-            self.remaining.entry(place.clone()).or_default();
+        for domain in &silent {
+            self.remaining.entry(domain.clone()).or_default();
         }
-        self.remaining.retain(|place, rounds| {
-            *rounds = count(*rounds, silent.contains(place));
+        self.remaining.retain(|domain, rounds| {
+            *rounds = count(*rounds, silent.contains(domain));
             *rounds > 0
         });
         let mut returning: BTreeSet<FailureDomain> = BTreeSet::new();
         let is_returning = self.own_remaining > 0 && !is_cut_off;
         if is_returning {
-            self.remaining.retain(|place, _| silent.contains(place));
+            self.remaining.retain(|domain, _| silent.contains(domain));
             returning.insert(FailureDomain::Zone(machines.own_zone.clone()));
         }
-        returning.extend(self.remaining.keys().filter(|place| !silent.contains(place)).cloned());
+        returning.extend(self.remaining.keys().filter(|domain| !silent.contains(domain)).cloned());
 
-        let places = [silent, returning];
-        if places == self.places && warnings == self.warnings && Arc::ptr_eq(machines, &self.machines) {
+        let domains = [silent, returning];
+        if domains == self.domains && warnings == self.warnings && Arc::ptr_eq(machines, &self.machines) {
             return None;
         }
-        let [silent, returning] = places.each_ref().map(|places| nodes_in(places, machines));
-        self.places = places;
+        let [silent, returning] = domains.each_ref().map(|domains| nodes_in(domains, machines));
+        self.domains = domains;
         self.machines = machines.clone();
         let evacuated_zone = warnings.evacuation.as_ref().map(|evacuation| evacuation.zone.clone());
-        let is_own_bad = |it: &EvacuationSpec| it.zone == machines.own_zone && it.cause == EvacuationCause::BadLinks;
+        let is_own_bad = |spec: &EvacuationSpec| spec.zone == machines.own_zone && spec.cause == EvacuationCause::BadLinks;
         let keeps_to_own_zone = warnings.are_own_links_bad || warnings.evacuation.as_ref().is_some_and(is_own_bad);
         let is_left =
             |zone: &&String| if keeps_to_own_zone { **zone != machines.own_zone } else { Some(*zone) == evacuated_zone.as_ref() };
@@ -89,7 +92,8 @@ impl Steering {
         let is_away = self.own_remaining > 0 || warnings.are_own_links_bad;
         let avoided = Avoided { silent, returning, evacuated, evacuated_zone, keeps_to_own_zone, is_away, is_returning };
         self.warnings = warnings;
-        (std::mem::replace(&mut self.avoided, avoided.clone()) != avoided).then_some(avoided)
+        let previous = std::mem::replace(&mut self.avoided, avoided.clone());
+        if previous == avoided { None } else { Some(avoided) }
     }
 }
 
@@ -97,9 +101,9 @@ fn count(rounds: u32, is_away: bool) -> u32 {
     if is_away { (rounds + 1).min(MAX_RETURNING_ROUNDS) } else { rounds.saturating_sub(1) }
 }
 
-fn nodes_in(places: &BTreeSet<FailureDomain>, machines: &Machines) -> NodeSet {
+fn nodes_in(domains: &BTreeSet<FailureDomain>, machines: &Machines) -> NodeSet {
     let is_in = |machine: &&Machine| {
-        places.iter().any(|place| match place {
+        domains.iter().any(|domain| match domain {
             FailureDomain::Zone(zone) => *zone == machine.zone,
             FailureDomain::Machine(name) => *name == machine.name,
         })

@@ -54,8 +54,10 @@ fn forwarded_udp(plan: &ServicePlan) -> impl Iterator<Item = (SocketAddr, &PortP
 
 /// Whether the flow goes to an address of a Service, but to none of its endpoints.
 fn is_stale(flow: &Flow, serving: &Serving) -> bool {
-    let endpoints = serving.get(&flow.destination).filter(|_| flow.protocol == Protocol::Udp);
-    endpoints.is_some_and(|endpoints| !endpoints.contains(&flow.answered_by))
+    if flow.protocol != Protocol::Udp {
+        return false;
+    }
+    serving.get(&flow.destination).is_some_and(|endpoints| !endpoints.contains(&flow.reply_source))
 }
 
 /// Ends the stale flows. Returns how many there were. Blocks the thread.
@@ -82,7 +84,7 @@ pub fn may_have_spared_flows(plan: &ServicePlan, silent: &RangeSet) -> bool {
 /// Ends the flows from these addresses to `silent` endpoints. A client's next packet then reaches a living endpoint, which
 /// completes a handshake and resets an older connection. Returns how many there were. Blocks the thread.
 pub fn end_silent_flows(steered: &HashSet<(Protocol, SocketAddr)>, silent: &RangeSet) -> io::Result<usize> {
-    let is_silent = |flow: &Flow| silent.contains(flow.answered_by.ip()) && steered.contains(&(flow.protocol, flow.destination));
+    let is_silent = |flow: &Flow| silent.contains(flow.reply_source.ip()) && steered.contains(&(flow.protocol, flow.destination));
     end_flows(steered.iter().map(|(_, address)| address.is_ipv4()).collect(), is_silent)
 }
 

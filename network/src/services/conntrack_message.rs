@@ -29,7 +29,7 @@ pub struct Flow {
     /// Where the client sends to.
     pub destination: SocketAddr,
     /// Where the responses come from: the endpoint.
-    pub answered_by: SocketAddr,
+    pub reply_source: SocketAddr,
     /// The attributes that identify the flow, as the kernel has sent them.
     identity: Vec<u8>,
 }
@@ -105,7 +105,7 @@ fn flow(content: &[u8]) -> Option<Flow> {
         }
     }
     let Direction { protocol, destination, .. } = original?;
-    Some(Flow { protocol, destination, answered_by: reply?.source, identity })
+    Some(Flow { protocol, destination, reply_source: reply?.source, identity })
 }
 
 struct Direction {
@@ -118,24 +118,34 @@ struct Direction {
 fn direction(content: &[u8]) -> Option<Direction> {
     const ADDRESSES: u16 = 1;
     const PORTS: u16 = 2;
-    let find = |within, wanted| Attributes(within).find(|attribute| attribute.kind == wanted).map(|attribute| attribute.content);
-    let addresses = find(content, ADDRESSES)?;
-    let ports = find(content, PORTS)?;
-    let protocol = match i32::from(*find(ports, 1)?.first()?) {
+    let addresses = find_attribute(content, ADDRESSES)?;
+    let ports = find_attribute(content, PORTS)?;
+    let protocol = match i32::from(*find_attribute(ports, 1)?.first()?) {
         libc::IPPROTO_TCP => Protocol::Tcp,
         libc::IPPROTO_UDP => Protocol::Udp,
         libc::IPPROTO_SCTP => Protocol::Sctp,
         _ => return None,
     };
-    let address = |ipv4, ipv6| -> Option<IpAddr> {
-        match find(addresses, ipv4) {
-            Some(bytes) => Some(Ipv4Addr::from(read::<4>(bytes, 0)?).into()),
-            None => Some(Ipv6Addr::from(read::<16>(find(addresses, ipv6)?, 0)?).into()),
-        }
-    };
-    let port = |kind| Some(u16::from_be_bytes(read::<2>(find(ports, kind)?, 0)?));
-    let source = SocketAddr::new(address(1, 3)?, port(2)?);
-    Some(Direction { protocol, source, destination: SocketAddr::new(address(2, 4)?, port(3)?) })
+    let source = SocketAddr::new(read_address(addresses, 1, 3)?, read_port(ports, 2)?);
+    let destination = SocketAddr::new(read_address(addresses, 2, 4)?, read_port(ports, 3)?);
+    Some(Direction { protocol, source, destination })
+}
+
+/// The content of the first attribute of this kind.
+fn find_attribute(attributes: &[u8], kind: u16) -> Option<&[u8]> {
+    Attributes(attributes).find(|attribute| attribute.kind == kind).map(|attribute| attribute.content)
+}
+
+/// Reads an address from the attribute for IPv4, or else from the attribute for IPv6.
+fn read_address(attributes: &[u8], ipv4_kind: u16, ipv6_kind: u16) -> Option<IpAddr> {
+    match find_attribute(attributes, ipv4_kind) {
+        Some(bytes) => Some(Ipv4Addr::from(read::<4>(bytes, 0)?).into()),
+        None => Some(Ipv6Addr::from(read::<16>(find_attribute(attributes, ipv6_kind)?, 0)?).into()),
+    }
+}
+
+fn read_port(attributes: &[u8], kind: u16) -> Option<u16> {
+    Some(u16::from_be_bytes(read::<2>(find_attribute(attributes, kind)?, 0)?))
 }
 
 struct Attribute<'a> {

@@ -10,7 +10,7 @@ use k8s_openapi::api::discovery::v1::{self as discovery, EndpointSlice};
 use super::this_node::ThisNode;
 use crate::{avoided::Reach, protocol::Protocol};
 
-/// An address and port behind a Service. Its conditions are those of Kubernetes.
+/// An address and port behind a Service. Its conditions mean the same as in an EndpointSlice.
 #[derive(Debug)]
 pub struct Endpoint<'a> {
     /// It is on this node.
@@ -105,8 +105,8 @@ pub fn any_usable(endpoints: &Endpoints<'_>) -> bool {
     endpoints.values().any(|endpoint| endpoint.is_ready || endpoint.is_draining())
 }
 
-/// The endpoints for traffic with the policy `Cluster`: the ready ones that this node reaches best, and of these the near ones, if the
-/// hints say so.
+/// The endpoints for traffic with the policy `Cluster`: the ready ones that this node reaches best, and of these the near ones,
+/// if the hints say so.
 pub fn for_cluster_policy(endpoints: &Endpoints<'_>, node: &ThisNode) -> Vec<SocketAddr> {
     let Some(worst_reach) = worst_useful_reach(endpoints, node) else {
         return addresses(endpoints.iter(), Endpoint::is_draining);

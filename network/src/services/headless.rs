@@ -1,5 +1,5 @@
-//! Resets the connections to lost pods of headless Services. Clients connect to such pods directly, so no rule of a Service could lead
-//! them to a pod that resets them.
+//! Resets the connections to lost pods of headless Services. Clients connect to such pods directly, so no rule of a Service could
+//! lead them to a pod that resets them.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
@@ -24,19 +24,22 @@ use crate::{
 };
 
 const TABLE: &str = "trireme-resets";
-/// The bit in the mark of a connection that was opened after its pod was lost. It can only succeed if the machine is back, and DNS leads
-/// there again a moment before these rules are gone.
+/// The bit in the mark of a connection that was opened after its pod was lost. It can only succeed if the machine is back, and
+/// DNS leads there again a moment before these rules are gone.
 const OPENED_LATER: u32 = 0x2000_0000;
 /// How often to look for living pods while any machine is silent.
 const PASS_INTERVAL: Duration = Duration::from_secs(1);
 /// The kernel forgets an address after this time, so that an agent that dies leaves no pod unreachable.
 const ADDRESS_LIFETIME: Duration = Duration::from_secs(10);
 
-/// The pods with a DNS name of their own that were on a silent machine, each with its namespace, Service and host name. Such a pod leaves
-/// its EndpointSlice before its successor arrives.
+/// The pods with a DNS name of their own that were on a silent machine, each with its namespace, Service and host name. Such a
+/// pod leaves its EndpointSlice before its successor arrives.
 type NamedPods = HashMap<IpAddr, [String; 3]>;
 
-/// Runs until it is dropped.
+/// Keeps the rules that reset connections to lost pods up to date. Runs until it is dropped, or `avoided` is closed.
+///
+/// While a machine is silent, the lost pods are computed again every [`PASS_INTERVAL`], because their replacements appear later.
+/// The addresses in the rules expire, so they are renewed after half of their lifetime.
 pub async fn keep_resetting(informers: &Informers, mut avoided: AvoidedReceiver) {
     let slices: Arc<Informer<EndpointSlice>> = informers.get();
     let nodes: Arc<Informer<Node>> = informers.get();
@@ -53,7 +56,9 @@ pub async fn keep_resetting(informers: &Informers, mut avoided: AvoidedReceiver)
             // Probes and the connections to masters must reach a machine as soon as it is back.
             let silent_nodes = current.silent.names.iter().filter_map(|name| nodes.get(&ObjectKey::new("", name)));
             for node in silent_nodes {
-                internal_addresses(&node).for_each(|address| _ = lost.remove(&address));
+                for address in internal_addresses(&node) {
+                    lost.remove(&address);
+                }
             }
         }
         if lost != applied || (!lost.is_empty() && applied_at.elapsed() > ADDRESS_LIFETIME / 2) {
@@ -74,8 +79,8 @@ pub async fn keep_resetting(informers: &Informers, mut avoided: AvoidedReceiver)
     }
 }
 
-/// The addresses of the pods on silent machines whose headless Service has a living pod. For a pod with a name of its own, such as a member
-/// of a StatefulSet, the living pod must have the same name.
+/// The addresses of the pods on silent machines whose headless Service has a living pod. For a pod with a name of its own, such
+/// as a member of a StatefulSet, the living pod must have the same name.
 fn lost_pods(slices: &[Arc<EndpointSlice>], avoided: &Avoided, named_pods: &mut NamedPods) -> BTreeSet<IpAddr> {
     let mut by_service: HashMap<(&str, &str), Vec<&Endpoint>> = HashMap::new();
     for slice in slices {
@@ -83,16 +88,15 @@ fn lost_pods(slices: &[Arc<EndpointSlice>], avoided: &Avoided, named_pods: &mut 
         let Some(service) = labels.get(SERVICE_NAME_LABEL) else { continue };
         by_service.entry((namespace(&slice.metadata), service)).or_default().extend(slice.endpoints.iter().flatten());
     }
-    let address = |endpoint: &Endpoint| endpoint.addresses.first()?.parse::<IpAddr>().ok();
-    // By its address: a user can write any node's name into an EndpointSlice.
-    let is_silent = |endpoint: &Endpoint| address(endpoint).is_some_and(|address| avoided.reach(None, address) == Reach::Silent);
-    let is_ready = |endpoint: &Endpoint| endpoint.conditions.as_ref().and_then(|conditions| conditions.ready) != Some(false);
+    // Decide by the address, because a user can write any node's name into an EndpointSlice.
+    let is_silent =
+        |endpoint: &Endpoint| first_address(endpoint).is_some_and(|address| avoided.reach(None, address) == Reach::Silent);
     let mut lost = BTreeSet::new();
     let mut living_names = HashSet::new();
     for ((namespace, service), endpoints) in by_service {
         let has_living = endpoints.iter().any(|endpoint| is_ready(endpoint) && !is_silent(endpoint));
         for endpoint in endpoints {
-            let Some(address) = address(endpoint) else { continue };
+            let Some(address) = first_address(endpoint) else { continue };
             let own_name = endpoint.hostname.as_deref().map(|hostname| [namespace, service, hostname].map(str::to_owned));
             match (own_name, is_silent(endpoint)) {
                 (None, true) if has_living => _ = lost.insert(address),
@@ -137,6 +141,15 @@ pub fn rules(lost: &BTreeSet<IpAddr>) -> String {
             writeln!(script, "add element inet {TABLE} {} {{ {address} }}", if address.is_ipv4() { "lost4" } else { "lost6" });
     }
     script
+}
+
+/// An endpoint without the `ready` condition counts as ready.
+fn is_ready(endpoint: &Endpoint) -> bool {
+    endpoint.conditions.as_ref().and_then(|conditions| conditions.ready) != Some(false)
+}
+
+fn first_address(endpoint: &Endpoint) -> Option<IpAddr> {
+    endpoint.addresses.first()?.parse().ok()
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
 //! Tells load balancers outside the cluster whether this node has endpoints of a Service (`healthCheckNodePort`). The responses
-//! are those of kube-proxy. They are plain HTTP, because load balancers expect that, and contain nothing secret.
+//! are the same as kube-proxy's. They are plain HTTP, because load balancers expect that, and contain nothing secret.
 
 use std::{
     collections::{BTreeMap, HashMap},

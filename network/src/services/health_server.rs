@@ -1,4 +1,4 @@
-//! The plain HTTP servers that answer the health checks of load balancers, and those of monitoring programs.
+//! The plain HTTP servers that answer the health checks from load balancers and from monitoring programs.
 
 use std::{
     convert::Infallible,

@@ -18,7 +18,7 @@ const MAX_NAME_BYTES: usize = 240;
 
 /// One thing in the table. Several Services may need the same one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Item {
+pub enum TableItem {
     /// The clients that recently got an endpoint.
     Clients(Name),
     Chain(Name),
@@ -69,18 +69,18 @@ pub enum DnatTarget {
 }
 
 /// The items of a Service, and the kind of address that each belongs to.
-pub fn items(service: &str, plan: &ServicePlan) -> BTreeMap<(Item, FrontendKind), Value> {
+pub fn items(service: &str, plan: &ServicePlan) -> BTreeMap<(TableItem, FrontendKind), Value> {
     let mut items = BTreeMap::new();
     for port in &plan.ports {
         let targets = Targets::new(service, port, &mut items);
         for frontend in &port.frontends {
             if frontend.kind == FrontendKind::ClusterIp {
-                items.insert((Item::ClusterIp(frontend.address.ip()), FrontendKind::ClusterIp), Value::Present);
+                items.insert((TableItem::ClusterIp(frontend.address.ip()), FrontendKind::ClusterIp), Value::Present);
             }
-            let item = Item::Frontend(port.protocol, frontend.address);
+            let item = TableItem::Frontend(port.protocol, frontend.address);
             items.insert((item, frontend.kind), Value::Frontend(targets.frontend(frontend)));
         }
-        items.extend(port.local_pods.iter().map(|pod| ((Item::LocalPod(*pod), FrontendKind::ClusterIp), Value::Present)));
+        items.extend(port.local_pods.iter().map(|pod| ((TableItem::LocalPod(*pod), FrontendKind::ClusterIp), Value::Present)));
     }
     items
 }
@@ -92,7 +92,7 @@ struct Targets {
 }
 
 impl Targets {
-    fn new(service: &str, port: &PortPlan, items: &mut BTreeMap<(Item, FrontendKind), Value>) -> Targets {
+    fn new(service: &str, port: &PortPlan, items: &mut BTreeMap<(TableItem, FrontendKind), Value>) -> Targets {
         let Some(seconds) = port.affinity_seconds else {
             let one_of = |endpoints: &[SocketAddr]| DnatTarget::OneOf(endpoints.into());
             return Targets { cluster: one_of(&port.cluster_endpoints), local: one_of(&port.local_endpoints) };
@@ -106,7 +106,7 @@ impl Targets {
     }
 
     fn frontend(&self, frontend: &Frontend) -> FrontendRules {
-        let target = |response| match response {
+        let target = |action| match action {
             PortAction::Endpoint(TrafficPolicy::Cluster) => self.cluster.clone(),
             PortAction::Endpoint(TrafficPolicy::Local) => self.local.clone(),
             PortAction::Refuse => DnatTarget::Refuse,
@@ -128,7 +128,7 @@ struct Affinity<'a> {
     port_name: String,
     port: &'a PortPlan,
     seconds: u32,
-    items: &'a mut BTreeMap<(Item, FrontendKind), Value>,
+    items: &'a mut BTreeMap<(TableItem, FrontendKind), Value>,
 }
 
 impl Affinity<'_> {
@@ -145,7 +145,7 @@ impl Affinity<'_> {
         let Some(first) = endpoints.first() else { return DnatTarget::Refuse };
         rules.push(format!("numgen random mod {} vmap {{ {choices} }}", endpoints.len()));
         let name = limited(format!("{policy}/{}", self.port_name));
-        self.add(Item::Chain(Name { is_ipv4: first.is_ipv4(), name: name.clone() }), Value::Rules(rules));
+        self.add(TableItem::Chain(Name { is_ipv4: first.is_ipv4(), name: name.clone() }), Value::Rules(rules));
         DnatTarget::Chain(name)
     }
 
@@ -163,12 +163,12 @@ impl Affinity<'_> {
             format!("update @{clients} {{ {version} saddr }}"),
             format!("meta l4proto {} dnat to {endpoint}", self.port.protocol.name()),
         ];
-        self.add(Item::Clients(Name { is_ipv4, name: clients.clone() }), Value::Seconds(self.seconds));
-        self.add(Item::Chain(Name { is_ipv4, name: chain.clone() }), Value::Rules(rules));
+        self.add(TableItem::Clients(Name { is_ipv4, name: clients.clone() }), Value::Seconds(self.seconds));
+        self.add(TableItem::Chain(Name { is_ipv4, name: chain.clone() }), Value::Rules(rules));
         (chain, clients)
     }
 
-    fn add(&mut self, item: Item, value: Value) {
+    fn add(&mut self, item: TableItem, value: Value) {
         self.items.insert((item, FrontendKind::ClusterIp), value);
     }
 }

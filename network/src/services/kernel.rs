@@ -12,8 +12,8 @@ use trireme_containers::network::NetworkError;
 
 use super::{
     headless,
-    items::{Item, Name, version_keyword},
-    ruleset::{Change, Ruleset},
+    items::{Name, TableItem, version_keyword},
+    ruleset::{ItemChange, Ruleset},
     script::{self, Choices, Existing, Script, TABLE},
     this_node::ThisNode,
 };
@@ -37,8 +37,8 @@ impl Kernel {
         self.is_complete = false;
     }
 
-    /// Brings the table from the state before `changes` to that of `ruleset`.
-    pub async fn apply(&mut self, node: &ThisNode, ruleset: &Ruleset, changes: &[Change]) -> Result<(), NetworkError> {
+    /// Brings the table from the state before `changes` to the state that `ruleset` describes.
+    pub async fn apply(&mut self, node: &ThisNode, ruleset: &Ruleset, changes: &[ItemChange]) -> Result<(), NetworkError> {
         let needs_ipv6 = changes.iter().any(|change| !is_ipv4(&change.item));
         if !self.is_complete || (needs_ipv6 && !self.has_ipv6) {
             return self.replace(node, ruleset).await;
@@ -56,9 +56,9 @@ impl Kernel {
     }
 
     /// A chain that waits for its deletion can come back into use.
-    fn note_used(&mut self, changes: &[Change]) {
+    fn note_used(&mut self, changes: &[ItemChange]) {
         for change in changes {
-            if let (Item::Chain(name), Some(_)) = (&change.item, &change.after) {
+            if let (TableItem::Chain(name), Some(_)) = (&change.item, &change.after) {
                 self.unused_chains.remove(name);
             }
         }
@@ -148,17 +148,17 @@ pub async fn remove_rules() -> Result<(), NetworkError> {
     nft::run(&(delete_table(true) + &delete_table(false) + &headless::rules(&BTreeSet::new()))).await.map(drop)
 }
 
-/// Works also if there is no such table.
+/// The script succeeds even if there is no such table.
 fn delete_table(is_ipv4: bool) -> String {
     let version = version_keyword(is_ipv4);
     format!("add table {version} {TABLE}\ndelete table {version} {TABLE}\n")
 }
 
-fn is_ipv4(item: &Item) -> bool {
+fn is_ipv4(item: &TableItem) -> bool {
     match item {
-        Item::Clients(name) | Item::Chain(name) => name.is_ipv4,
-        Item::ClusterIp(address) | Item::LocalPod(address) => address.is_ipv4(),
-        Item::Frontend(_, address) => address.is_ipv4(),
+        TableItem::Clients(name) | TableItem::Chain(name) => name.is_ipv4,
+        TableItem::ClusterIp(address) | TableItem::LocalPod(address) => address.is_ipv4(),
+        TableItem::Frontend(_, address) => address.is_ipv4(),
     }
 }
 
@@ -200,8 +200,8 @@ mod tests {
 
         let target = DnatTarget::OneOf(["10.0.0.2:80".parse().unwrap()].into());
         let rules = FrontendRules { target, target_from_outside: None, hides_client: false, allowed_clients: Vec::new() };
-        let item = Item::Frontend(Protocol::Tcp, "10.96.0.1:80".parse().unwrap());
-        let changes = [Change { item, before: None, after: Some(Value::Frontend(rules)) }];
+        let item = TableItem::Frontend(Protocol::Tcp, "10.96.0.1:80".parse().unwrap());
+        let changes = [ItemChange { item, before: None, after: Some(Value::Frontend(rules)) }];
         script::change(&changes, &mut kernel.choices);
         kernel.note_used(&changes);
         assert_eq!(kernel.next_deletion(), None);

@@ -42,7 +42,9 @@ impl KernelModel {
     fn flush_table(&mut self, verb: &str, version: &str) {
         if verb == "flush" {
             let own = self.chains.iter_mut().filter(|(name, _)| name.starts_with(&format!("{version} ")));
-            own.for_each(|(_, rules)| rules.clear());
+            for (_, rules) in own {
+                rules.clear();
+            }
         }
     }
 

@@ -143,6 +143,10 @@ impl Services {
     }
 
     /// Brings the kernel up to date. Returns whether that succeeded.
+    ///
+    /// Health checks are updated even if the kernel refuses the rules. Connection tracking entries are deleted only after the
+    /// rules were applied, because a new flow would otherwise reach the old endpoint again. Until then, they stay noted for the
+    /// next call.
     async fn update(&mut self) -> bool {
         let started_at = Instant::now();
         let Update { plans, node, has_node_moved, has_more_silent_machines } = self.planner.update();

@@ -140,7 +140,7 @@ fn each_service_has_its_plan() {
         let service = case.service();
         let slices = slices(&service, &case.endpoints);
         assert_eq!(describe(&plan(&service, slices.iter(), &node())), case.then, "{}", case.case);
-        // The order of the slices is that of their names, which are random.
+        // The slices are ordered by their names, which are random.
         let reversed = plan(&service, slices.iter().rev(), &node());
         assert_eq!(describe(&reversed), case.then, "{}, with the slices in another order", case.case);
     }

@@ -7,14 +7,15 @@ use std::{
 };
 
 use super::{
-    items::{Item, Value, items},
+    items::{TableItem, Value, items},
     service_plan::{FrontendKind, PortPlan, ServicePlan},
 };
+use crate::protocol::Protocol;
 
 /// An item that is new, different or gone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Change {
-    pub item: Item,
+pub struct ItemChange {
+    pub item: TableItem,
     pub before: Option<Value>,
     pub after: Option<Value>,
 }
@@ -25,13 +26,13 @@ pub struct Ruleset {
     plans: HashMap<Arc<str>, ServicePlan>,
     /// What each Service wants. If several want the same item, the first in this order gets it: by the kind of address, then by
     /// the name of the Service.
-    wanted: BTreeMap<(Item, FrontendKind, Arc<str>), Value>,
+    wanted: BTreeMap<(TableItem, FrontendKind, Arc<str>), Value>,
 }
 
 impl Ruleset {
     /// Replaces the plans of these Services. The plan of a deleted Service is empty.
-    pub fn update(&mut self, plans: impl IntoIterator<Item = (String, ServicePlan)>) -> Vec<Change> {
-        let mut before: BTreeMap<Item, Option<Value>> = BTreeMap::new();
+    pub fn update(&mut self, plans: impl IntoIterator<Item = (String, ServicePlan)>) -> Vec<ItemChange> {
+        let mut before: BTreeMap<TableItem, Option<Value>> = BTreeMap::new();
         for (service, mut plan) in plans {
             let service: Arc<str> = service.into();
             let old = self.plans.remove(&service).unwrap_or_default();
@@ -53,7 +54,7 @@ impl Ruleset {
             self.wanted.extend(new_items.into_iter().map(|((item, kind), value)| ((item, kind, service.clone()), value)));
             self.remember(service, plan);
         }
-        let changes = before.into_iter().map(|(item, before)| Change { after: self.get(&item).cloned(), before, item });
+        let changes = before.into_iter().map(|(item, before)| ItemChange { after: self.get(&item).cloned(), before, item });
         changes.filter(|change| change.before != change.after).collect()
     }
 
@@ -63,13 +64,13 @@ impl Ruleset {
         }
     }
 
-    fn get(&self, item: &Item) -> Option<&Value> {
+    fn get(&self, item: &TableItem) -> Option<&Value> {
         let first = (item.clone(), FrontendKind::ClusterIp, Arc::from(""));
         self.wanted.range(first..).next().filter(|((found, _, _), _)| found == item).map(|(_, value)| value)
     }
 
     /// All items, each once.
-    pub fn all(&self) -> impl Iterator<Item = (&Item, &Value)> {
+    pub fn all(&self) -> impl Iterator<Item = (&TableItem, &Value)> {
         let mut last = None;
         self.wanted.iter().filter_map(move |((item, _, _), value)| {
             let is_first = last != Some(item);
@@ -87,16 +88,12 @@ impl Ruleset {
     }
 }
 
-/// Orders the endpoints of the new plan like those of the old one. So a new endpoint changes one element of the table, and not the
-/// position of all others.
+/// Orders the endpoints of the new plan as they are in the old plan. So a new endpoint changes one element of the table, and not
+/// the position of all others.
 fn keep_order(old: &ServicePlan, new: &mut ServicePlan) {
-    let identity = |port: &PortPlan| {
-        let is_ipv4 = port.frontends.first().map(|frontend| frontend.address.is_ipv4());
-        (port.name.clone(), port.protocol, is_ipv4)
-    };
-    let old_ports: HashMap<_, &PortPlan> = old.ports.iter().map(|port| (identity(port), port)).collect();
+    let old_ports: HashMap<_, &PortPlan> = old.ports.iter().map(|port| (port_identity(port), port)).collect();
     for port in &mut new.ports {
-        if let Some(old) = old_ports.get(&identity(port)) {
+        if let Some(old) = old_ports.get(&port_identity(port)) {
             port.cluster_endpoints = in_old_order(&old.cluster_endpoints, &port.cluster_endpoints);
             port.local_endpoints = in_old_order(&old.local_endpoints, &port.local_endpoints);
         }
@@ -107,16 +104,22 @@ fn keep_order(old: &ServicePlan, new: &mut ServicePlan) {
 fn in_old_order(old: &[SocketAddr], new: &[SocketAddr]) -> Vec<SocketAddr> {
     // Both lists can be long, so the positions are looked up.
     let old_positions: HashMap<&SocketAddr, usize> = old.iter().enumerate().map(|(index, address)| (address, index)).collect();
-    let mut places = vec![None; new.len()];
+    let mut slots = vec![None; new.len()];
     let mut others = Vec::new();
     for address in new {
-        match old_positions.get(address).and_then(|index| places.get_mut(*index)) {
-            Some(place) => *place = Some(*address),
+        match old_positions.get(address).and_then(|index| slots.get_mut(*index)) {
+            Some(slot) => *slot = Some(*address),
             None => others.push(*address),
         }
     }
     let mut others = others.into_iter();
-    places.into_iter().filter_map(|place| place.or_else(|| others.next())).collect()
+    slots.into_iter().filter_map(|slot| slot.or_else(|| others.next())).collect()
+}
+
+/// What identifies a port across two plans of one Service: its name, its protocol, and whether it is for IPv4.
+fn port_identity(port: &PortPlan) -> (String, Protocol, Option<bool>) {
+    let is_ipv4 = port.frontends.first().map(|frontend| frontend.address.is_ipv4());
+    (port.name.clone(), port.protocol, is_ipv4)
 }
 
 #[cfg(test)]

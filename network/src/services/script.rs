@@ -20,8 +20,8 @@ use std::{
 };
 
 use super::{
-    items::{DnatTarget, FrontendRules, Item, Name, Value, version_keyword},
-    ruleset::Change,
+    items::{DnatTarget, FrontendRules, Name, TableItem, Value, version_keyword},
+    ruleset::ItemChange,
     this_node::ThisNode,
 };
 use crate::{encryption::ENCRYPTED_PREFIX, protocol::Protocol, tunnel::TUNNEL_INTERFACE};
@@ -96,7 +96,7 @@ pub fn replace_all<'a>(
     node: &ThisNode,
     ip_versions: &[bool],
     existing: &Existing,
-    items: impl Iterator<Item = (&'a Item, &'a Value)>,
+    items: impl Iterator<Item = (&'a TableItem, &'a Value)>,
     choices: &mut Choices,
 ) -> Script {
     *choices = Choices::default();
@@ -105,21 +105,21 @@ pub fn replace_all<'a>(
     for is_ipv4 in ip_versions.iter().copied() {
         let version = version_keyword(is_ipv4);
         let _ = write!(base, "add table {version} {TABLE}\nflush table {version} {TABLE}\n{}", base_rules(node, is_ipv4));
-        SETS.iter().for_each(|set| {
+        for set in SETS {
             let (kind, name) = set.split_once(' ').unwrap_or_default();
             let _ = writeln!(base, "flush {kind} {version} {TABLE} {name}");
-        });
+        }
         used.extend(BASE_CHAINS.map(|name| Name { is_ipv4, name: name.into() }));
     }
-    let changes: Vec<Change> =
-        items.map(|(item, value)| Change { item: item.clone(), before: None, after: Some(value.clone()) }).collect();
+    let changes: Vec<ItemChange> =
+        items.map(|(item, value)| ItemChange { item: item.clone(), before: None, after: Some(value.clone()) }).collect();
     let Script { text, .. } = change(&changes, choices);
     let mut script = Script { text: base + &text, unused_chains: BTreeSet::new() };
     let mut clients = BTreeSet::new();
     for change in &changes {
         match &change.item {
-            Item::Chain(name) => drop(used.insert(name.clone())),
-            Item::Clients(name) => drop(clients.insert(name)),
+            TableItem::Chain(name) => drop(used.insert(name.clone())),
+            TableItem::Clients(name) => drop(clients.insert(name)),
             _ => {}
         }
     }
@@ -132,23 +132,26 @@ pub fn replace_all<'a>(
 }
 
 /// Writes the changes only.
-pub fn change(changes: &[Change], choices: &mut Choices) -> Script {
+///
+/// The script creates sets and chains first, then rules, then elements, and deletes sets last, so that nothing refers to a
+/// missing object. Unused chains are only flushed, and returned for the caller to delete later.
+pub fn change(changes: &[ItemChange], choices: &mut Choices) -> Script {
     let mut script = Script::default();
     let mut rules = String::new();
     let mut elements = ElementChanges::default();
     let mut unused_sets = String::new();
-    for Change { item, before, after } in changes {
+    for ItemChange { item, before, after } in changes {
         match (item, after) {
-            (Item::Clients(Name { is_ipv4, name }), Some(Value::Seconds(seconds))) => {
+            (TableItem::Clients(Name { is_ipv4, name }), Some(Value::Seconds(seconds))) => {
                 let version = version_keyword(*is_ipv4);
                 let address = address_type(*is_ipv4);
                 let kind = format!("type {address}; flags dynamic, timeout; timeout {seconds}s;");
                 let _ = writeln!(script.text, "add set {version} {TABLE} {name} {{ {kind} }}");
             }
-            (Item::Clients(Name { is_ipv4, name }), _) => {
+            (TableItem::Clients(Name { is_ipv4, name }), _) => {
                 let _ = writeln!(unused_sets, "delete set {} {TABLE} {name}", version_keyword(*is_ipv4));
             }
-            (Item::Chain(name), after) => {
+            (TableItem::Chain(name), after) => {
                 let chain = format!("{} {TABLE} {}", version_keyword(name.is_ipv4), name.name);
                 let _ = writeln!(script.text, "add chain {chain}\nflush chain {chain}");
                 match after {
@@ -189,29 +192,14 @@ struct ElementChanges {
 }
 
 impl ElementChanges {
-    fn add(&mut self, item: &Item, before: Option<&Value>, after: Option<&Value>) {
-        let (is_ipv4, before, after) = match item {
-            Item::ClusterIp(address) => {
-                let element =
-                    |value: Option<&Value>| value.map(|_| Element::new("cluster-ips", address.to_string())).into_iter().collect();
-                (address.is_ipv4(), element(before), element(after))
-            }
-            Item::LocalPod(address) => {
-                let element = |value: Option<&Value>| {
-                    value.map(|_| Element::new("local-pods", format!("{address} . {address}"))).into_iter().collect()
-                };
-                (address.is_ipv4(), element(before), element(after))
-            }
-            Item::Frontend(protocol, address) => {
-                let elements = |value: Option<&Value>| match value {
-                    Some(Value::Frontend(rules)) => frontend_elements(*protocol, *address, rules),
-                    _ => Vec::new(),
-                };
-                (address.is_ipv4(), elements(before), elements(after))
-            }
-            Item::Clients(_) | Item::Chain(_) => return,
+    fn add(&mut self, item: &TableItem, before: Option<&Value>, after: Option<&Value>) {
+        let is_ipv4 = match item {
+            TableItem::ClusterIp(address) | TableItem::LocalPod(address) => address.is_ipv4(),
+            TableItem::Frontend(_, address) => address.is_ipv4(),
+            TableItem::Clients(_) | TableItem::Chain(_) => return,
         };
-        let (before, after): (BTreeSet<Element>, BTreeSet<Element>) = (before.into_iter().collect(), after.into_iter().collect());
+        let before: BTreeSet<Element> = item_elements(item, before).into_iter().collect();
+        let after: BTreeSet<Element> = item_elements(item, after).into_iter().collect();
         for Element { set, key, .. } in before.difference(&after) {
             self.deleted.entry((is_ipv4, set)).or_default().push(key.clone());
         }
@@ -247,6 +235,16 @@ impl Element {
     }
 }
 
+/// The elements of sets and maps that an item has with this value.
+fn item_elements(item: &TableItem, value: Option<&Value>) -> Vec<Element> {
+    match (item, value) {
+        (TableItem::ClusterIp(address), Some(_)) => vec![Element::new("cluster-ips", address.to_string())],
+        (TableItem::LocalPod(address), Some(_)) => vec![Element::new("local-pods", format!("{address} . {address}"))],
+        (TableItem::Frontend(protocol, address), Some(Value::Frontend(rules))) => frontend_elements(*protocol, *address, rules),
+        _ => Vec::new(),
+    }
+}
+
 fn frontend_elements(protocol: Protocol, address: SocketAddr, rules: &FrontendRules) -> Vec<Element> {
     let key = format!("{} . {} . {}", address.ip(), protocol.name(), address.port());
     let mut elements = Vec::new();
@@ -261,9 +259,10 @@ fn frontend_elements(protocol: Protocol, address: SocketAddr, rules: &FrontendRu
         Protocol::Udp => ("udp-endpoints", "local-udp-endpoints", "allowed-udp-clients"),
         Protocol::Sctp => ("sctp-endpoints", "local-sctp-endpoints", "allowed-sctp-clients"),
     };
-    let allow = |range| Element::new(allowed, format!("{} . {} . {range}", address.ip(), address.port()));
-    elements.extend(rules.allowed_clients.iter().map(allow));
-    let mut lead = |services: &'static str, map: &'static str, target: &DnatTarget| {
+    for range in &rules.allowed_clients {
+        elements.push(Element::new(allowed, format!("{} . {} . {range}", address.ip(), address.port())));
+    }
+    let mut add_target = |services: &'static str, map: &'static str, target: &DnatTarget| {
         let mut choice = None;
         let verdict = match target {
             DnatTarget::OneOf(addresses) if !addresses.is_empty() => {
@@ -282,9 +281,9 @@ fn frontend_elements(protocol: Protocol, address: SocketAddr, rules: &FrontendRu
         };
         elements.push(Element { value: verdict, choice, ..Element::new(services, key.clone()) });
     };
-    lead("services", all, &rules.target);
+    add_target("services", all, &rules.target);
     if let Some(target) = &rules.target_from_outside {
-        lead("services-from-outside", local, target);
+        add_target("services-from-outside", local, target);
     }
     elements
 }
@@ -336,10 +335,12 @@ fn base_rules(node: &ThisNode, is_ipv4: bool) -> String {
     let hidden = if interfaces.is_some() { &not_from_pod } else { "fib saddr type local" };
     // The interfaces of pods and those to other nodes have no address of their own, from which `masquerade` could choose.
     let without_address = interfaces.into_iter().flat_map(|prefix| [prefix.as_str(), TUNNEL_INTERFACE, ENCRYPTED_PREFIX]);
-    let replace_without_address: String = without_address
-        .zip(std::iter::repeat(node.address(is_ipv4)))
-        .filter_map(|(prefix, own)| Some(format!("\t\toifname \"{prefix}*\" snat to {} fully-random\n", own?)))
-        .collect();
+    let mut replace_without_address = String::new();
+    if let Some(own) = node.address(is_ipv4) {
+        for prefix in without_address {
+            let _ = writeln!(replace_without_address, "\t\toifname \"{prefix}*\" snat to {own} fully-random");
+        }
+    }
     format!(
         "table {version} {TABLE} {{
 \tset cluster-ips {{ type {address}; }}

@@ -1,5 +1,5 @@
 //! What happens to the traffic for a Service: the addresses at which clients reach it, and the endpoints behind each. Pure
-//! functions from Kubernetes' objects. The rules are those of kube-proxy.
+//! functions from Kubernetes' objects. They follow the same rules as kube-proxy.
 
 use std::{
     collections::BTreeSet,
@@ -157,7 +157,9 @@ fn limit_affinity(service: &Service, ports: &mut [PortPlan]) {
     let sets: usize = with_affinity.map(|port| port.cluster_endpoints.len().max(port.local_endpoints.len())).sum();
     if sets > MAX_AFFINITY_SETS {
         tracing::warn!(service = %ObjectKey::of(service), sets, "too many ports and endpoints for session affinity; ignoring it");
-        ports.iter_mut().for_each(|port| port.affinity_seconds = None);
+        for port in ports.iter_mut() {
+            port.affinity_seconds = None;
+        }
     }
 }
 
@@ -224,8 +226,10 @@ fn cluster_ips(spec: &ServiceSpec) -> Vec<IpAddr> {
 
 fn health_check_port(spec: &ServiceSpec) -> Option<u16> {
     let is_checked = spec.type_.as_deref() == Some("LoadBalancer") && spec.external_traffic_policy.as_deref() == Some("Local");
-    let port = spec.health_check_node_port.filter(|_| is_checked)?;
-    port_number(port)
+    if !is_checked {
+        return None;
+    }
+    port_number(spec.health_check_node_port?)
 }
 
 /// How clients outside the cluster reach a Service, for one IP version.
@@ -284,6 +288,9 @@ fn allowed_clients(service: &Service, spec: &ServiceSpec, is_ipv4: bool) -> Vec<
     without_nested(&ranges).into_iter().collect()
 }
 
+/// Plans one port for one IP version: a frontend for each address at which the port is offered, and the endpoints that these
+/// frontends use. A port without usable endpoints refuses connections. With the policy `Local` and endpoints only on other nodes,
+/// packets are dropped. `None` if the port number is invalid.
 fn plan_port(
     spec: &ServiceSpec,
     port: &ServicePort,
@@ -331,14 +338,8 @@ fn plan_port(
         add(&node.addresses, node_port, FrontendKind::NodePort);
     }
 
-    let used = |policy| {
-        frontends
-            .iter()
-            .flat_map(|frontend| [frontend.from_inside, frontend.from_outside])
-            .any(|action| action == PortAction::Endpoint(policy))
-    };
-    let cluster_endpoints = if used(TrafficPolicy::Cluster) { cluster_endpoints } else { Vec::new() };
-    let local_endpoints = if used(TrafficPolicy::Local) { local_endpoints } else { Vec::new() };
+    let cluster_endpoints = if uses_policy(&frontends, TrafficPolicy::Cluster) { cluster_endpoints } else { Vec::new() };
+    let local_endpoints = if uses_policy(&frontends, TrafficPolicy::Local) { local_endpoints } else { Vec::new() };
     let chosen = cluster_endpoints.iter().chain(&local_endpoints);
     let local_pods =
         chosen.filter(|address| endpoints.get(address).is_some_and(|endpoint| endpoint.is_local)).map(SocketAddr::ip).collect();
@@ -366,4 +367,9 @@ fn affinity_seconds(spec: &ServiceSpec) -> Option<u32> {
             .filter(|seconds| *seconds > 0)
             .unwrap_or(DEFAULT_AFFINITY_SECONDS),
     )
+}
+
+fn uses_policy(frontends: &[Frontend], policy: TrafficPolicy) -> bool {
+    let action = PortAction::Endpoint(policy);
+    frontends.iter().any(|frontend| frontend.from_inside == action || frontend.from_outside == action)
 }

@@ -20,7 +20,7 @@ pub struct ThisNode {
     pub answered_here: BTreeSet<ObjectKey>,
     /// How the names of pods' interfaces start. `None` if nothing is known about them, because another program connects the pods.
     pub pod_interface_prefix: Option<String>,
-    /// The addresses that no Service may take with an external IP: those of pods and of masters (CVE-2020-8554).
+    /// The addresses that no Service may take with an external IP: pod and master addresses (CVE-2020-8554).
     pub protected: RangeSet,
     pub avoided: Arc<Avoided>,
 }

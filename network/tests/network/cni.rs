@@ -40,24 +40,24 @@ struct Scripted {
 
 impl Scripted {
     fn new() -> Scripted {
-        let place = Scripted { dir: tempfile::tempdir().unwrap(), namespace: Namespace::create() };
+        let scripted = Scripted { dir: tempfile::tempdir().unwrap(), namespace: Namespace::create() };
         for dir in ["conf", "bin"] {
-            fs::create_dir(place.dir.path().join(dir)).unwrap();
+            fs::create_dir(scripted.dir.path().join(dir)).unwrap();
         }
         for name in ["first", "second"] {
-            place.write(&format!("bin/{name}"), SCRIPT);
-            fs::set_permissions(place.path(&format!("bin/{name}")), fs::Permissions::from_mode(0o755)).unwrap();
+            scripted.write(&format!("bin/{name}"), SCRIPT);
+            fs::set_permissions(scripted.path(&format!("bin/{name}")), fs::Permissions::from_mode(0o755)).unwrap();
         }
-        place.write("bin/first.answer", &json!({ "cniVersion": "1.0.0", "ips": [{ "address": "10.9.0.1/24" }] }).to_string());
-        place.write("bin/second.answer", &json!({ "cniVersion": "1.0.0", "ips": [{ "address": "10.9.0.2/24" }] }).to_string());
-        place.write(
+        scripted.write("bin/first.answer", &json!({ "cniVersion": "1.0.0", "ips": [{ "address": "10.9.0.1/24" }] }).to_string());
+        scripted.write("bin/second.answer", &json!({ "cniVersion": "1.0.0", "ips": [{ "address": "10.9.0.2/24" }] }).to_string());
+        scripted.write(
             "conf/10-net.conflist",
             &json!({ "cniVersion": "1.0.0", "name": "net", "plugins": [
                 { "type": "first", "own": 1 }, { "type": "second", "capabilities": { "portMappings": true } },
             ] })
             .to_string(),
         );
-        place
+        scripted
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -106,20 +106,20 @@ impl Scripted {
 
 #[tokio::test]
 async fn plugins_run_in_order_and_are_undone_in_reverse() {
-    let place = Scripted::new();
-    let network = place.network();
+    let scripted = Scripted::new();
+    let network = scripted.network();
     network.ready().await.unwrap();
-    let addresses = network.attach(&place.attachment()).await.unwrap();
+    let addresses = network.attach(&scripted.attachment()).await.unwrap();
     assert_eq!(addresses, ["10.9.0.2".parse::<std::net::IpAddr>().unwrap()], "the last plugin's result counts");
     let line = format!(
         "ADD first abc123 eth0 {} IgnoreUnknown=1;K8S_POD_NAMESPACE=prod;K8S_POD_NAME=web-0;K8S_POD_INFRA_CONTAINER_ID=abc123;K8S_POD_UID=u-1",
-        place.namespace.path().display()
+        scripted.namespace.path().display()
     );
-    assert_eq!(fs::read_to_string(place.path("bin/calls")).unwrap().lines().next(), Some(line.as_str()));
-    assert_eq!(place.calls(), ["ADD first", "ADD second"]);
-    assert_eq!(place.input("first.ADD"), json!({ "cniVersion": "1.0.0", "name": "net", "type": "first", "own": 1 }));
+    assert_eq!(fs::read_to_string(scripted.path("bin/calls")).unwrap().lines().next(), Some(line.as_str()));
+    assert_eq!(scripted.calls(), ["ADD first", "ADD second"]);
+    assert_eq!(scripted.input("first.ADD"), json!({ "cniVersion": "1.0.0", "name": "net", "type": "first", "own": 1 }));
     assert_eq!(
-        place.input("second.ADD"),
+        scripted.input("second.ADD"),
         json!({ "cniVersion": "1.0.0", "name": "net", "type": "second",
             "prevResult": { "cniVersion": "1.0.0", "ips": [{ "address": "10.9.0.1/24" }] },
             "runtimeConfig": { "portMappings": [{ "hostPort": 8080, "containerPort": 80, "protocol": "tcp", "hostIP": "" }] } }),
@@ -127,64 +127,65 @@ async fn plugins_run_in_order_and_are_undone_in_reverse() {
 
     // After a restart with another configuration: a second attachment only checks the first, which is undone with its own
     // configuration.
-    place.write("conf/00-other.conf", &json!({ "cniVersion": "1.0.0", "name": "other", "type": "other" }).to_string());
-    let network = place.network();
+    scripted.write("conf/00-other.conf", &json!({ "cniVersion": "1.0.0", "name": "other", "type": "other" }).to_string());
+    let network = scripted.network();
     assert!(network.ready().await.unwrap_err().to_string().starts_with("failed to find plugin \"other\" in path ["));
-    assert_eq!(network.attach(&place.attachment()).await.unwrap(), addresses);
-    assert_eq!(place.calls(), ["CHECK first", "CHECK second"]);
+    assert_eq!(network.attach(&scripted.attachment()).await.unwrap(), addresses);
+    assert_eq!(scripted.calls(), ["CHECK first", "CHECK second"]);
     let result = json!({ "cniVersion": "1.0.0", "ips": [{ "address": "10.9.0.2/24" }] });
-    assert_eq!(place.input("first.CHECK")["prevResult"], result);
-    network.detach(&Attachment { namespace: None, ..place.attachment() }).await.unwrap();
-    assert!(fs::read_to_string(place.path("bin/calls")).unwrap().contains("DEL second abc123 eth0 none "));
-    assert_eq!(place.calls(), ["DEL second", "DEL first"]);
-    assert_eq!(place.input("first.DEL")["prevResult"], result);
-    assert_eq!(place.records(), 0);
-    network.detach(&place.attachment()).await.unwrap();
-    assert_eq!(place.calls(), Vec::<String>::new(), "what is not connected is disconnected");
+    assert_eq!(scripted.input("first.CHECK")["prevResult"], result);
+    network.detach(&Attachment { namespace: None, ..scripted.attachment() }).await.unwrap();
+    assert!(fs::read_to_string(scripted.path("bin/calls")).unwrap().contains("DEL second abc123 eth0 none "));
+    assert_eq!(scripted.calls(), ["DEL second", "DEL first"]);
+    assert_eq!(scripted.input("first.DEL")["prevResult"], result);
+    assert_eq!(scripted.records(), 0);
+    network.detach(&scripted.attachment()).await.unwrap();
+    assert_eq!(scripted.calls(), Vec::<String>::new(), "what is not connected is disconnected");
 }
 
 #[tokio::test]
 async fn a_failed_attachment_is_undone_and_returns_the_plugins_message() {
-    let place = Scripted::new();
-    let network = place.network();
-    place.write("bin/second.ADD.exit", "");
-    place.write("bin/second.answer", r#"{ "cniVersion": "1.0.0", "code": 11, "msg": "no address left", "details": "of 254" }"#);
-    let error = network.attach(&place.attachment()).await.unwrap_err();
+    let scripted = Scripted::new();
+    let network = scripted.network();
+    scripted.write("bin/second.ADD.exit", "");
+    scripted
+        .write("bin/second.answer", r#"{ "cniVersion": "1.0.0", "code": 11, "msg": "no address left", "details": "of 254" }"#);
+    let error = network.attach(&scripted.attachment()).await.unwrap_err();
     assert!(matches!(error, NetworkError::Plugin(_)));
     assert_eq!(error.to_string(), "plugin type=\"second\" failed (add): no address left; of 254");
-    assert_eq!(place.calls(), ["ADD first", "ADD second", "DEL second", "DEL first"]);
-    assert_eq!(place.records(), 0);
+    assert_eq!(scripted.calls(), ["ADD first", "ADD second", "DEL second", "DEL first"]);
+    assert_eq!(scripted.records(), 0);
 
-    place.write("bin/second.answer", "Segmentation fault");
-    let error = network.attach(&place.attachment()).await.unwrap_err().to_string();
+    scripted.write("bin/second.answer", "Segmentation fault");
+    let error = network.attach(&scripted.attachment()).await.unwrap_err().to_string();
     assert_eq!(error, "plugin type=\"second\" failed (add): exit status: 1: Segmentation fault");
 
     // If the undo fails, the record stays, and the undo is repeated when the sandbox is gone.
-    place.write("bin/first.DEL.exit", "");
-    network.attach(&place.attachment()).await.unwrap_err();
-    assert_eq!(place.records(), 1);
+    scripted.write("bin/first.DEL.exit", "");
+    network.attach(&scripted.attachment()).await.unwrap_err();
+    assert_eq!(scripted.records(), 1);
     network.retain(&BTreeSet::from(["abc123".to_owned()])).await.unwrap();
-    assert_eq!(place.records(), 1);
-    fs::remove_file(place.path("bin/first.DEL.exit")).unwrap();
-    place.network().retain(&BTreeSet::new()).await.unwrap();
-    assert_eq!(place.records(), 0);
+    assert_eq!(scripted.records(), 1);
+    fs::remove_file(scripted.path("bin/first.DEL.exit")).unwrap();
+    scripted.network().retain(&BTreeSet::new()).await.unwrap();
+    assert_eq!(scripted.records(), 0);
 }
 
 #[tokio::test]
 async fn a_plugin_that_hangs_is_killed_with_its_children() {
-    let place = Scripted::new();
-    let network = place.network();
-    place.write("bin/first.ADD.wait", "");
+    let scripted = Scripted::new();
+    let network = scripted.network();
+    scripted.write("bin/first.ADD.wait", "");
     let began = tokio::time::Instant::now();
-    let error = network.attach(&place.attachment()).await.unwrap_err().to_string();
+    let error = network.attach(&scripted.attachment()).await.unwrap_err().to_string();
     assert_eq!(error, "plugin type=\"first\" failed (add): it timed out after 3s");
     assert!(began.elapsed() < Duration::from_secs(20));
-    assert_eq!(place.calls(), ["ADD first", "DEL second", "DEL first"]);
+    assert_eq!(scripted.calls(), ["ADD first", "DEL second", "DEL first"]);
     let own_group = |stat: &str| stat.contains("(sleep)");
     let sleepers = fs::read_dir("/proc").unwrap().flatten().filter(|process| {
         let stat = fs::read_to_string(process.path().join("stat")).unwrap_or_default();
         let dir = fs::read_to_string(process.path().join("environ")).unwrap_or_default();
-        own_group(&stat) && dir.contains(&place.dir.path().display().to_string())
+        own_group(&stat) && dir.contains(&scripted.dir.path().display().to_string())
     });
     assert_eq!(sleepers.count(), 0);
 }
@@ -261,21 +262,21 @@ fn real_plugins_connect_real_pods() {
 
 #[tokio::test]
 async fn plugins_of_version_1_1_report_their_status_and_collect_garbage() {
-    let place = Scripted::new();
+    let scripted = Scripted::new();
     let mut list = json!({ "cniVersion": "1.0.0", "cniVersions": ["1.1.0"], "name": "net", "plugins": [{ "type": "first" }] });
-    place.write("conf/10-net.conflist", &list.to_string());
-    let network = place.network();
+    scripted.write("conf/10-net.conflist", &list.to_string());
+    let network = scripted.network();
     network.ready().await.unwrap();
-    network.attach(&place.attachment()).await.unwrap();
+    network.attach(&scripted.attachment()).await.unwrap();
     let running = BTreeSet::from(["abc123".to_owned()]);
     network.retain(&running).await.unwrap();
-    assert_eq!(place.calls(), ["STATUS first", "ADD first", "GC first"]);
-    assert_eq!(place.input("first.GC")["cni.dev/valid-attachments"], json!([{ "containerID": "abc123", "ifname": "eth0" }]));
+    assert_eq!(scripted.calls(), ["STATUS first", "ADD first", "GC first"]);
+    assert_eq!(scripted.input("first.GC")["cni.dev/valid-attachments"], json!([{ "containerID": "abc123", "ifname": "eth0" }]));
     list["disableGC"] = json!(true);
-    place.write("conf/10-net.conflist", &list.to_string());
+    scripted.write("conf/10-net.conflist", &list.to_string());
     network.retain(&running).await.unwrap();
-    assert_eq!(place.calls(), Vec::<String>::new());
-    place.write("bin/first.STATUS.exit", "");
-    place.write("bin/first.answer", r#"{ "code": 50, "msg": "no address left" }"#);
+    assert_eq!(scripted.calls(), Vec::<String>::new());
+    scripted.write("bin/first.STATUS.exit", "");
+    scripted.write("bin/first.answer", r#"{ "code": 50, "msg": "no address left" }"#);
     assert_eq!(network.ready().await.unwrap_err().to_string(), "plugin type=\"first\" failed (status): no address left");
 }

@@ -1,4 +1,4 @@
-//! Resolves names outside of the cluster with the servers of their domain, or with those of the node's own `resolv.conf`.
+//! Resolves names outside of the cluster with the servers for their domain, or with the servers in the node's `resolv.conf`.
 
 mod cache;
 mod exchange;
@@ -28,8 +28,8 @@ use trireme_containers::resolv_conf::read_resolv_conf;
 use self::{exchange::ask, upstream::Upstream};
 pub use self::{question::Question, response::Response};
 
-/// How many different questions wait for servers at the same time. Each has its own socket, and the node agent may have only 1024 open
-/// files.
+/// How many different questions wait for servers at the same time. Each has its own socket, and the node agent may have only 1024
+/// open files.
 const MAX_QUESTIONS_IN_FLIGHT: usize = 300;
 /// How often `resolv.conf` is read.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
@@ -120,7 +120,7 @@ impl Forwarder {
         *self.upstream.write() = Arc::new(Upstream::new(servers));
     }
 
-    /// These servers get the questions for their domains, in the place of the node's servers.
+    /// These servers get the questions for their domains, instead of the node's servers.
     pub fn set_domain_servers(&self, domains: &BTreeMap<String, Vec<SocketAddr>>) {
         let upstream = |(domain, servers): (&String, &Vec<SocketAddr>)| {
             Some((Name::from_ascii(format!("{domain}.")).ok()?, Arc::new(Upstream::new(servers.iter().copied()))))
@@ -130,7 +130,7 @@ impl Forwarder {
         *self.by_domain.write() = by_domain;
     }
 
-    /// Uses the servers of a `resolv.conf`, and follows its changes. `own_addresses` are those of this server. Never returns.
+    /// Uses the servers of a `resolv.conf`, and follows its changes. This server listens on `own_addresses`. Never returns.
     pub async fn follow_resolv_conf(self: &Arc<Self>, path: &Path, own_addresses: impl Fn() -> Vec<IpAddr>) {
         let mut known = None;
         let mut last_test = Instant::now();
@@ -168,8 +168,8 @@ impl Forwarder {
         self.set_servers(servers);
     }
 
-    /// Sends each server that is not known to work a question with a random name. A server that forwards it to this one would do so
-    /// with all others.
+    /// Sends each server that is not known to work a question with a random name. A server that forwards it to this one would do
+    /// so with all others.
     pub async fn test_for_loops(self: Arc<Self>) {
         let mut all = self.by_domain.read().clone();
         all.push((Name::root(), self.upstream.read().clone()));

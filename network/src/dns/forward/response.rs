@@ -97,7 +97,7 @@ impl Response {
             self.ttl_offsets.push(ttl_offset);
         }
         if let Some((start, number)) = options_at {
-            // The OPT record is between two servers. It is the last one, so nothing else is lost.
+            // The OPT record applies to one hop only. It is the last record, so nothing else is cut off.
             self.bytes.truncate(start);
             let additionals = u16::try_from(number.checked_sub(answers + authorities)?).ok()?;
             self.bytes[10..12].copy_from_slice(&additionals.to_be_bytes());
@@ -127,6 +127,10 @@ impl Response {
     }
 
     /// The response to a client that asked exactly this question.
+    ///
+    /// The stored bytes are copied and patched instead of being encoded again: the ID, the flags, the spelling of the name and
+    /// the remaining times to live. A response that is too large for the client is cut off after the question and marked as
+    /// truncated.
     pub fn for_client(&self, request: &Request, now: Instant) -> Vec<u8> {
         const RECURSION_AVAILABLE: u8 = 0x80;
         let options = request.edns.map(|DnssecOk(dnssec_ok)| options(dnssec_ok, 0));
@@ -159,7 +163,7 @@ impl Response {
         bytes
     }
 
-    /// The answers as records, to follow those of this server.
+    /// The records of the answer section, to be appended to this server's own records.
     pub fn answers(&self, now: Instant) -> Option<Vec<Record>> {
         let mut bytes = self.bytes.clone();
         self.age(&mut bytes, now);
@@ -169,7 +173,10 @@ impl Response {
     /// Reduces the times to live by the time since the response was received.
     fn age(&self, bytes: &mut [u8], now: Instant) {
         let age = u32::try_from(now.saturating_duration_since(self.received).as_secs()).unwrap_or(u32::MAX);
-        for offset in self.ttl_offsets.iter().filter(|_| age > 0) {
+        if age == 0 {
+            return;
+        }
+        for offset in &self.ttl_offsets {
             if let Some(field) = bytes.get_mut(*offset..*offset + 4) {
                 let ttl = u32::from_be_bytes([field[0], field[1], field[2], field[3]]);
                 field.copy_from_slice(&ttl.saturating_sub(age).to_be_bytes());
@@ -187,7 +194,10 @@ struct Reader<'a> {
 impl Reader<'_> {
     fn skip(&mut self, length: usize) -> Option<()> {
         self.position += length;
-        (self.position <= self.bytes.len()).then_some(())
+        if self.position > self.bytes.len() {
+            return None;
+        }
+        Some(())
     }
 
     fn number(&mut self) -> Option<u16> {

@@ -31,7 +31,7 @@ enum UpstreamHealth {
     Failing {
         until: Instant,
     },
-    /// It asks this server in turn.
+    /// The upstream server forwards its queries back to this server, which is a loop.
     Looping,
 }
 
@@ -63,13 +63,19 @@ impl Upstream {
         working
     }
 
-    /// Asks the servers until one knows an answer. `None` if none of them responds.
+    /// Queries the servers until one returns records, or says that there are none. `None` if none of them responds.
+    ///
+    /// A server that times out goes to the back of the queue. Once every server has been tried, an attempt may use all the time
+    /// that is left. If the servers respond only with errors, the last error response is returned.
     pub async fn ask(&self, question: &Question, random: &Mutex<StdRng>) -> Option<Response> {
         let deadline = Instant::now() + TOTAL_TIMEOUT;
         let mut waiting = VecDeque::from(self.in_order(Instant::now()));
         let mut not_asked = waiting.len();
         let mut refusal = None;
-        while let Some(server) = waiting.pop_front().filter(|_| Instant::now() < deadline) {
+        while let Some(server) = waiting.pop_front() {
+            if Instant::now() >= deadline {
+                break;
+            }
             let ids = random.lock().next_u32();
             let asked = Instant::now();
             not_asked = not_asked.saturating_sub(1);
@@ -83,9 +89,9 @@ impl Upstream {
                         _ => refusal = Some(response),
                     }
                 }
-                // Nobody can read its response, but those for other names may be good.
+                // This response is malformed, but the server's responses for other names may be fine.
                 Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => server.has_responded(),
-                // Such errors come at once, and would come again.
+                // Socket errors are immediate and would repeat, so this server is not tried again.
                 Ok(Err(error)) => server.has_failed(asked, &error),
                 Err(_) => {
                     server.has_failed(asked, &"no response");
@@ -121,7 +127,7 @@ impl Server {
         matches!(*self.state.lock(), UpstreamHealth::Working { .. })
     }
 
-    /// A server that asks this one in turn is no longer asked. Returns whether that is new.
+    /// Stops using a server that forwards its queries back to this server. Returns whether the loop is newly found.
     pub fn set_looping(&self, is_looping: bool) -> bool {
         let mut state = self.state.lock();
         let is_new = (*state == UpstreamHealth::Looping) != is_looping;

@@ -77,7 +77,7 @@ struct World {
     cluster: Cluster,
     pods: Vec<Pod>,
     namespace_labels: [Value; 2],
-    /// Those of the pods, then that of the machine outside.
+    /// One tap for each pod, followed by the tap of the machine outside.
     taps: Vec<Tap>,
     source_port: u16,
 }
