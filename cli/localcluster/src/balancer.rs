@@ -60,6 +60,9 @@ pub async fn serve(
 }
 
 /// As [`serve`], but also ends when it has no connection, and got no new one for the time of `idle_limit`.
+///
+/// Each master has a task that probes its health. New connections start at the masters round robin, and forwarding prefers a
+/// healthy one. Returns after all probes and connections have ended.
 pub async fn serve_until_idle(
     listener: TcpListener,
     mut masters: watch::Receiver<Vec<SocketAddr>>,

@@ -60,7 +60,7 @@ pub enum Destination {
 #[derive(Clone, Debug, Default)]
 pub struct Calls {
     pub failed: usize,
-    /// Those of the failed ones that had their connection at once, and their response only after the time limit.
+    /// How many of the failed requests connected at once, but got their response only after the time limit.
     pub late: usize,
     /// When the last failure was known, and what it was.
     pub last_failure: Option<(Instant, String)>,

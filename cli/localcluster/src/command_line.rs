@@ -14,7 +14,7 @@ use crate::{
     spec::{ClusterSpec, MasterSpec, NetworkMode, NodeSpec},
 };
 
-/// Kubernetes' default thresholds, except for the disk: all nodes share that of this machine, where a tenth may be a lot and
+/// Kubernetes' default thresholds, except for the disk: all nodes share this machine's disk, where a tenth may be a lot and
 /// still not be free.
 const SHARED_MACHINE: [&str; 4] = [
     "--shared-machine",

@@ -1,5 +1,5 @@
-//! Faults of the network between some machines of a local cluster and all others, this machine included. They are rules on the bridge,
-//! so nothing changes inside a machine. They end with the supervisor.
+//! Faults of the network between some machines of a local cluster and all others, this machine included. They are rules on the
+//! bridge, so nothing changes inside a machine. They end with the supervisor.
 
 use std::{collections::BTreeMap, fmt::Write, time::Duration};
 
@@ -46,14 +46,14 @@ pub struct Cuts {
 
 impl Cuts {
     /// The fault of a process's network.
-    pub fn of(&self, process: &str) -> Option<Cut> {
+    pub fn affecting(&self, process: &str) -> Option<Cut> {
         let has = |active: &&ActiveCut| active.ports.contains_key(process) || active.paused.iter().any(|name| name == process);
         self.active.values().find(has).map(|active| active.cut)
     }
 
     pub async fn cut(&mut self, spec: &ClusterSpec, processes: &Processes, name: &str, cut: Cut) -> Result<()> {
         let names = spec.processes_named(name)?;
-        if let Some(process) = names.iter().find(|process| self.of(process).is_some()) {
+        if let Some(process) = names.iter().find(|process| self.affecting(process).is_some()) {
             bail!("the network of {process} has a fault already; heal it first");
         }
         let port = |process: &String| Some((process.clone(), network::port_of(spec, process)?));

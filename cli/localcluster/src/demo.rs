@@ -40,14 +40,16 @@ pub async fn callers(client: &Client, layout: &Layout, node: &str, ports: Source
     let service = Api::<Service>::default_namespaced(client.clone()).get("demo").await?;
     let cluster_ip = service.spec.and_then(|spec| spec.cluster_ip);
     let balanced = service.status.and_then(|status| status.load_balancer?.ingress?.pop()?.ip);
-    let at = |address: Option<String>| -> Result<Destination> {
-        Ok(Destination::Address(SocketAddr::new(address.context("the Service has no address yet")?.parse()?, 80)))
-    };
-    let balanced = at(balanced)?;
+    let balanced = http_destination(balanced)?;
     let headless = Destination::Name("demo-pods.default.svc.cluster.local".to_owned(), 8080);
     Ok([
-        ("cluster IP", Caller::start(layout, Some(node), at(cluster_ip)?, ports)?),
+        ("cluster IP", Caller::start(layout, Some(node), http_destination(cluster_ip)?, ports)?),
         ("headless name", Caller::start(layout, Some(node), headless, ports)?),
         ("load balancer", Caller::start(layout, None, balanced, ports)?),
     ])
+}
+
+fn http_destination(address: Option<String>) -> Result<Destination> {
+    let address = address.context("the Service has no address yet")?.parse()?;
+    Ok(Destination::Address(SocketAddr::new(address, 80)))
 }

@@ -199,6 +199,7 @@ mod tests {
         let text = merge("", &[server()], "authority", &identity("1")).unwrap();
         assert_eq!(renew(&text, AdminUser::WithCertificate("certificate 0"), &identity("2")).unwrap(), None);
         assert_eq!(renew(&text, AdminUser::Named, &identity("1")).unwrap(), None, "the certificate is the same");
-        assert!(merge("- a list", &[server()], "authority", &identity("1")).is_err());
+        let error = merge("- a list", &[server()], "authority", &identity("1")).unwrap_err();
+        assert_eq!(error.to_string(), "it is not a YAML mapping");
     }
 }

@@ -34,7 +34,7 @@ pub fn cut(layout: &Layout, name: &str) -> Result<()> {
 fn processes(matches: impl Fn(i32) -> bool) -> Result<Vec<ProcessId>> {
     let entries = fs::read_dir("/proc").context("cannot list /proc")?;
     let pids = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<i32>().ok());
-    Ok(pids.filter(|pid| matches(*pid)).filter_map(ProcessId::of).filter(ProcessId::is_running).collect())
+    Ok(pids.filter(|pid| matches(*pid)).filter_map(ProcessId::from_pid).filter(ProcessId::is_running).collect())
 }
 
 fn is_helper(pid: i32, data_dir: &Path) -> bool {

@@ -36,7 +36,7 @@ pub enum ProcessState {
 
 impl ProcessId {
     /// The process that has this pid now.
-    pub fn of(pid: i32) -> Option<Self> {
+    pub fn from_pid(pid: i32) -> Option<Self> {
         let Stat { started_ticks, .. } = stat(pid)?;
         Some(Self { pid, started_ticks })
     }
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn a_process_is_running_until_it_is_killed() {
         let mut child = std::process::Command::new("sleep").arg("60").spawn().unwrap();
-        let id = ProcessId::of(child.id() as i32).unwrap();
+        let id = ProcessId::from_pid(child.id() as i32).unwrap();
         assert_eq!(id.state(), ProcessState::Running);
         let dir = tempfile::tempdir().unwrap();
         id.save(&dir.path().join("pid")).unwrap();
@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn another_process_with_the_same_pid_counts_as_stopped() {
-        let own = ProcessId::of(std::process::id() as i32).unwrap();
+        let own = ProcessId::from_pid(std::process::id() as i32).unwrap();
         let other = ProcessId { started_ticks: own.started_ticks + 1, ..own };
         assert_eq!(other.state(), ProcessState::Stopped);
     }

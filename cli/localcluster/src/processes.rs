@@ -45,7 +45,7 @@ impl Processes {
             .map(|name| {
                 let id = ids.get(&name);
                 let state = id.map_or(ProcessState::Stopped, ProcessId::state);
-                let pid = id.filter(|_| state != ProcessState::Stopped).map(ProcessId::pid);
+                let pid = if state == ProcessState::Stopped { None } else { id.map(ProcessId::pid) };
                 Process { name, state, pid, cut: None }
             })
             .collect()
@@ -88,8 +88,9 @@ impl Processes {
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0);
         let mut child = launch::spawn(spec, name, command).with_context(|| format!("cannot start {name}"))?;
         let pid = child.id().context("the process exited immediately")? as i32;
-        let id = ProcessId::of(pid).context("the process exited immediately")?;
-        // This fails on a full disk, for example. We know the process all the same, but a later supervisor will not find it.
+        let id = ProcessId::from_pid(pid).context("the process exited immediately")?;
+        // This fails on a full disk, for example. This supervisor still tracks the process, but a later supervisor will not find
+        // it.
         if let Err(error) = id.save(&self.layout.process_pid(name)) {
             warn!(name, pid, "failed to save the process's pid: {error:#}");
         }

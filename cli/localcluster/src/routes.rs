@@ -2,7 +2,8 @@
 //!
 //! Without their own routes, connections to their addresses would leave the machine through its default gateway. So both ranges
 //! are unreachable at first. Each node's pods get a route as soon as the node has its pod range, and Services are reached through
-//! one of the ready nodes. A range that this machine uses for something else has none of these routes, also if that use starts later.
+//! one of the ready nodes. A range that this machine uses for something else has none of these routes, even if that use starts
+//! later.
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
@@ -140,6 +141,9 @@ pub async fn remove(spec: &ClusterSpec) -> Result<()> {
 type Routes = BTreeMap<IpCidr, Option<IpAddr>>;
 
 /// Routes the pods of each node through the node's address, and Services through one node. Follows the nodes until `shutdown`.
+///
+/// Does nothing without root. No route changes before the first complete list of Nodes. After a failure, the routes are applied
+/// again at the next event or periodic check.
 pub async fn follow_nodes(spec: Arc<ClusterSpec>, client: Client, shutdown: CancellationToken) {
     if !nix::unistd::geteuid().is_root() {
         return;
@@ -186,7 +190,7 @@ fn address_of(spec: &ClusterSpec, node: &Node) -> Option<IpAddr> {
     (spec.network != NetworkMode::Shared).then_some(found.address)
 }
 
-/// The address of the node behind each pod range. Ignores a Node whose range contains other addresses than those of pods.
+/// The address of the node behind each pod range. Ignores a Node whose range is not within the range for pods.
 fn pod_routes<'a>(spec: &ClusterSpec, nodes: impl Iterator<Item = &'a Node>) -> BTreeMap<IpCidr, IpAddr> {
     let routes = nodes.filter_map(|node| {
         let address = address_of(spec, node)?;
@@ -199,13 +203,10 @@ fn pod_routes<'a>(spec: &ClusterSpec, nodes: impl Iterator<Item = &'a Node>) -> 
     routes.collect()
 }
 
-/// The node that forwards connections to Services: the former one if it is still ready, because connections would break otherwise.
+/// The node that forwards connections to Services: the former one if it is still ready, because connections would break
+/// otherwise.
 fn service_node<'a>(spec: &ClusterSpec, nodes: impl Iterator<Item = &'a Node>, former: Option<IpAddr>) -> Option<IpAddr> {
-    let is_ready = |node: &&Node| {
-        let conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
-        conditions.into_iter().any(|condition| condition.type_ == "Ready" && condition.status == "True")
-    };
-    let ready: Vec<IpAddr> = nodes.filter(is_ready).filter_map(|node| address_of(spec, node)).collect();
+    let ready: Vec<IpAddr> = nodes.filter(|node| is_ready(node)).filter_map(|node| address_of(spec, node)).collect();
     former.filter(|former| ready.contains(former)).or_else(|| ready.first().copied())
 }
 
@@ -261,6 +262,11 @@ fn name_servers() -> Vec<IpAddr> {
 
 fn parse_name_servers(resolv_conf: &str) -> Vec<IpAddr> {
     resolv_conf.lines().filter_map(|line| line.strip_prefix("nameserver")?.trim().parse().ok()).collect()
+}
+
+fn is_ready(node: &Node) -> bool {
+    let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
 #[cfg(test)]

@@ -58,7 +58,7 @@ impl RunningCluster {
         self.api_addresses.subscribe()
     }
 
-    /// Adds a master that the group has admitted: issues its certificates and starts it. `ids` are those of the whole group.
+    /// Adds a master that the group has admitted: issues its certificates and starts it. `ids` has the IDs of all members.
     pub async fn add_master(&self, master: &MasterSpec, ids: &BTreeMap<String, MemberId>) -> Result<()> {
         let _changing = self.changing.lock().await;
         let mut spec = ClusterSpec::clone(&self.spec());

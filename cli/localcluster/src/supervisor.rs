@@ -175,7 +175,7 @@ impl Supervisor {
             Ok(processes) => {
                 let cuts = self.cuts.lock().await;
                 ControlResponse::Processes(
-                    processes.into_iter().map(|process| Process { cut: cuts.of(&process.name), ..process }).collect(),
+                    processes.into_iter().map(|process| Process { cut: cuts.affecting(&process.name), ..process }).collect(),
                 )
             }
             Err(error) => ControlResponse::Refused(format!("{error:#}")),
@@ -234,9 +234,11 @@ impl Supervisor {
                 let names = spec.processes_named(name)?;
                 // Killing a zone is a power failure, which ends its containers too. Killing one process is only a crash.
                 let is_power_failure = *action == Action::Kill && !spec.process_names().any(|process| process == name);
-                // First, so that no peer hears that connections have ended.
-                for name in names.iter().filter(|_| is_power_failure) {
-                    network::set_power(&spec, name, Power::Off).await?;
+                if is_power_failure {
+                    // Cut the network first, so that no peer hears that connections have ended.
+                    for name in &names {
+                        network::set_power(&spec, name, Power::Off).await?;
+                    }
                 }
                 for name in &names {
                     let done = processes.act(&spec, name, *action).await;
@@ -254,7 +256,13 @@ impl Supervisor {
     async fn cut_power(&self, spec: &ClusterSpec, names: &[String]) -> Result<()> {
         let nodes: Vec<String> = spec.nodes.iter().map(|node| node.name.clone()).filter(|name| names.contains(name)).collect();
         let layout = self.cluster.layout.clone();
-        trireme_system::spawn_blocking(move || nodes.iter().try_for_each(|name| power::cut(&layout, name))).await?
+        trireme_system::spawn_blocking(move || {
+            for name in &nodes {
+                power::cut(&layout, name)?;
+            }
+            Ok(())
+        })
+        .await?
     }
 }
 

@@ -151,7 +151,7 @@ impl Service {
         }
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0);
         let child = Command::from(command).spawn().with_context(|| format!("cannot start {}", binary::INSTALLED))?;
-        let id = child.id().and_then(|pid| ProcessId::of(pid.cast_signed())).context("the process exited immediately")?;
+        let id = child.id().and_then(|pid| ProcessId::from_pid(pid.cast_signed())).context("the process exited immediately")?;
         id.save(&self.pid_file())
     }
 
@@ -227,13 +227,20 @@ pub fn log_command(services: &[Service], lines: u32, follow: Follow) -> Command 
     let mut command = Command::new("journalctl");
     command.args(["--no-pager", "--output=cat", &format!("--lines={lines}")]);
     command.args(services.iter().map(|service| format!("--unit={}", service.unit())));
-    command.args((follow == Follow::Yes).then_some("--follow")).kill_on_drop(true);
+    if follow == Follow::Yes {
+        command.arg("--follow");
+    }
+    command.kill_on_drop(true);
     command
 }
 
 pub fn tail_command(files: impl IntoIterator<Item = PathBuf>, lines: u32, follow: Follow) -> Command {
     let mut command = Command::new("tail");
-    command.args(["-n", &lines.to_string()]).args((follow == Follow::Yes).then_some("-F")).args(files).kill_on_drop(true);
+    command.args(["-n", &lines.to_string()]);
+    if follow == Follow::Yes {
+        command.arg("-F");
+    }
+    command.args(files).kill_on_drop(true);
     command
 }
 
@@ -245,7 +252,10 @@ pub fn remove(path: impl AsRef<Path>) -> Result<()> {
 /// As [`remove`], but a directory is only emptied if it stands for another disk, as a mount point or a link.
 pub fn remove_or_empty(path: &Path) -> Result<()> {
     if path.is_dir() && (path.is_symlink() || trireme_containers::mounts::is_mount_point(path)?) {
-        return fs::read_dir(path)?.try_for_each(|entry| remove(entry?.path()));
+        for entry in fs::read_dir(path)? {
+            remove(entry?.path())?;
+        }
+        return Ok(());
     }
     remove(path)
 }

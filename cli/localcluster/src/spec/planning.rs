@@ -1,7 +1,5 @@
 //! Plans a new local cluster, and a master or a node that is added to one or removed from it.
 
-use std::net::SocketAddr;
-
 use anyhow::{Context, Result, ensure};
 
 use super::{
@@ -49,9 +47,8 @@ impl ClusterSpec {
         // The ports of removed masters are reused last.
         let slots = (self.masters.len()..MAX_MASTERS).chain(0..self.masters.len());
         let mut sockets = slots.map(|slot| master_sockets(self.network, self.subnet, self.port_base, slot));
-        let free = |peer: SocketAddr| !self.masters.iter().any(|master| master.peer == peer);
         let (api, peer) = sockets
-            .find(|(_, peer)| free(*peer))
+            .find(|(_, peer)| self.masters.iter().all(|master| master.peer != *peer))
             .with_context(|| format!("a local cluster has at most {MAX_MASTERS} masters; remove one first"))?;
         Ok(MasterSpec { name, zone, api, peer, member_id: None })
     }
@@ -80,7 +77,7 @@ impl ClusterSpec {
         Ok(spec)
     }
 
-    /// Checks or chooses both for a new process. `others` has the names and zones of those of its `kind`.
+    /// Checks or chooses the name and the zone of a new process. `others` lists the existing processes of the same `kind`.
     fn name_and_zone(
         &self,
         kind: &str,
@@ -88,11 +85,10 @@ impl ClusterSpec {
         name: Option<&str>,
         zone: Option<&str>,
     ) -> Result<(String, String)> {
-        let number = |name: &str| name.strip_prefix(kind)?.strip_prefix('-')?.parse::<usize>().ok();
-        let next = 1 + others.iter().filter_map(|(name, _)| number(name)).max().unwrap_or(0);
+        let next = 1 + others.iter().filter_map(|(name, _)| number_in_name(name, kind)).max().unwrap_or(0);
         let name = name.map_or_else(|| format!("{kind}-{next}"), str::to_owned);
-        let wrong = trireme_primitives::names::is_dns1123_label(&name);
-        ensure!(wrong.is_empty(), "`{name}` is not a valid {kind} name: {}", wrong.join("; "));
+        let problems = trireme_primitives::names::is_dns1123_label(&name);
+        ensure!(problems.is_empty(), "`{name}` is not a valid {kind} name: {}", problems.join("; "));
         ensure!(!self.process_names().any(|process| process == name), "this cluster has a process `{name}` already");
         ensure!(!self.zones().contains(&name.as_str()), "`{name}` is not a valid {kind} name: a zone has that name");
         let count_in = |zone: &&str| others.iter().filter(|(_, own)| own == zone).count();
@@ -107,9 +103,14 @@ impl ClusterSpec {
     }
 }
 
+/// The number in a name such as `master-3`.
+fn number_in_name(name: &str, kind: &str) -> Option<usize> {
+    name.strip_prefix(kind)?.strip_prefix('-')?.parse().ok()
+}
+
 #[cfg(test)]
 mod tests {
-    use std::net::{IpAddr, Ipv4Addr};
+    use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
     use super::*;
     use crate::spec::tests::options;
@@ -125,8 +126,14 @@ mod tests {
         let fifth = spec.new_master(None, Some("zone-c")).unwrap();
         assert_eq!((fifth.name.as_str(), fifth.zone.as_str(), fifth.api), ("master-5", "zone-c", port(6448)));
         assert_eq!(spec.new_master(None, None).unwrap().zone, "zone-b");
-        for taken in ["master-1", "node-2", "zone-a", "Upper"] {
-            assert!(spec.new_master(Some(taken), None).is_err(), "{taken}");
+        for (name, expected) in [
+            ("master-1", "has a process"),
+            ("node-2", "has a process"),
+            ("zone-a", "a zone has that name"),
+            ("Upper", "is not a valid master name"),
+        ] {
+            let error = spec.new_master(Some(name), None).unwrap_err();
+            assert!(error.to_string().contains(expected), "{name}: {error}");
         }
         while spec.masters.len() < MAX_MASTERS {
             spec.masters.push(spec.new_master(None, None).unwrap());
