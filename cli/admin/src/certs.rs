@@ -155,9 +155,9 @@ fn status(args: &StatusArgs, now: Timestamp) -> Result<()> {
     for (_, dir) in dirs_by_owner(&args.location)? {
         let files = KeyDir::new(&dir);
         let ca = files.certificate("ca");
-        let authority = trireme_text::read_file(&ca).with_context(|| format!("cannot read {}", ca.display()))?;
+        let ca_pem = trireme_text::read_file(&ca).with_context(|| format!("cannot read {}", ca.display()))?;
         let ca_certificates =
-            Certificate::parse_all(&authority).with_context(|| format!("{} is not a certificate", ca.display()))?;
+            Certificate::parse_all(&ca_pem).with_context(|| format!("{} is not a certificate", ca.display()))?;
         let names = std::iter::once("ca".to_owned()).chain(files.names()?);
         for name in names {
             rows.push(describe(&files, &name, &ca_certificates, now)?);

@@ -74,6 +74,8 @@ impl ClusterArgs {
         self.endpoints.is_empty() && self.cert.is_none() && installed::is_meant(&self.dir)
     }
 
+    /// Chooses the masters that a command talks to: this machine's cluster, the masters in `--endpoints`, or else the local
+    /// cluster. Certificates that the flags name take precedence over the administrator's default certificates.
     pub fn select(&self) -> Result<SelectedCluster> {
         if self.is_about_this_machine() {
             return Ok(SelectedCluster::Remote(installed::etcd_client()?));

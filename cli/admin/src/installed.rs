@@ -52,7 +52,6 @@ impl Master {
 
 /// Whether a command is about this machine's cluster: it names no directory, and the default one has no local cluster.
 pub fn is_meant(dir: &DataDirArgs) -> bool {
-    let has_local_cluster = || Layout::find(None).is_ok_and(|layout| layout.spec().exists());
     dir.data_dir.is_none() && Path::new(DESCRIPTION).exists() && !has_local_cluster()
 }
 
@@ -72,8 +71,12 @@ pub fn admin_paths() -> Result<TlsPaths> {
 /// This machine's own master comes first.
 pub fn masters() -> Result<Vec<Master>> {
     let text = trireme_text::read_file(Path::new(MASTERS)).with_context(|| format!("cannot read {MASTERS}"))?;
-    let parse = |line: &str| line.split_once('=').and_then(|(name, peer)| Master::with_peer_address(name, peer));
-    text.split_whitespace().map(|line| parse(line).with_context(|| format!("{MASTERS}: `{line}` is not name=ip:port"))).collect()
+    let mut masters = Vec::new();
+    for line in text.split_whitespace() {
+        let master = line.split_once('=').and_then(|(name, peer)| Master::with_peer_address(name, peer));
+        masters.push(master.with_context(|| format!("{MASTERS}: `{line}` is not name=ip:port"))?);
+    }
+    Ok(masters)
 }
 
 pub fn save_masters(masters: &[Master]) -> Result<()> {
@@ -84,4 +87,8 @@ pub fn save_masters(masters: &[Master]) -> Result<()> {
 pub fn etcd_client() -> Result<EtcdClient> {
     let admin = admin_paths()?;
     EtcdClient::new(masters()?.iter().map(Master::endpoint).collect(), &admin)
+}
+
+fn has_local_cluster() -> bool {
+    Layout::find(None).is_ok_and(|layout| layout.spec().exists())
 }

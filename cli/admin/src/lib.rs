@@ -1,6 +1,6 @@
 //! The commands that administer a cluster: its masters, its store, snapshots, certificates, zones and network policies.
 //!
-//! Each works on the local cluster, on that of this machine, or, with `--endpoints`, on masters anywhere. This crate owns the
+//! Each works on the local cluster, on this machine's cluster, or, with `--endpoints`, on masters anywhere. This crate owns the
 //! commands' arguments, what they print, and the one client of the masters' etcd API. It never runs a master itself, and reads a
 //! data directory only if its master is stopped. Start at [`etcd_client`], then read [`members`] or [`store`].
 

@@ -78,12 +78,11 @@ impl MemberList {
     }
 
     fn from_responses(members: Vec<Member>, responses: &[StatusResponse]) -> Self {
-        let id_of = |status: &StatusResponse| status.header.as_ref().map_or(0, |header| header.member_id);
         let newest = responses.iter().filter(|status| status.leader != 0).max_by_key(|status| status.raft_term);
         let leader = newest.map_or(0, |status| status.leader);
         let end = responses.iter().map(|status| status.raft_index).max().unwrap_or(0);
         let rows = members.into_iter().map(|member| {
-            let response = responses.iter().find(|status| id_of(status) == member.id);
+            let response = responses.iter().find(|status| member_id_of(status) == member.id);
             let applied = response.map(|status| status.raft_applied_index).or(member.applied_index);
             let peer_url = member.peer_ur_ls.first().map_or("", String::as_str);
             MemberRow {
@@ -152,7 +151,6 @@ impl MemberList {
         if !std::io::stdout().is_terminal() {
             table.set_width(u16::MAX);
         }
-        let or_dash = |text: &str| if text.is_empty() { "-".to_owned() } else { text.to_owned() };
         for member in &self.members {
             table.add_row([
                 member.id.to_string(),
@@ -167,6 +165,14 @@ impl MemberList {
         }
         table
     }
+}
+
+fn member_id_of(status: &StatusResponse) -> u64 {
+    status.header.as_ref().map_or(0, |header| header.member_id)
+}
+
+fn or_dash(text: &str) -> String {
+    if text.is_empty() { "-".to_owned() } else { text.to_owned() }
 }
 
 #[cfg(test)]

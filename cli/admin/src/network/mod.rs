@@ -75,6 +75,8 @@ struct Side {
     reason: String,
 }
 
+/// Runs `trireme network check`. For a Service, every ready endpoint is checked, and a denied one is reported if there is any.
+///
 /// # Errors
 /// When the cluster cannot be read, or the connection is not allowed.
 pub async fn run(args: NetworkArgs) -> Result<()> {
@@ -116,43 +118,48 @@ pub async fn run(args: NetworkArgs) -> Result<()> {
 }
 
 fn check(policies: &[Policy], from: &End, to: &Destination, protocol: Protocol) -> Result<Report> {
-    let ask = |direction, from: &End, end: &End, port| -> Result<Side> {
+    let evaluate = |direction, from: &End, end: &End, port| -> Result<Side> {
         let (source, destination) = from.parties(end)?;
         let connection = Connection { from: source, to: destination, protocol, port };
         let (subject, peer) = if direction == Direction::Egress { (from, end) } else { (end, from) };
         Ok(side(policies, direction, &connection, subject, peer))
     };
     let (called, called_port) = to.node_port.as_ref().map_or((&to.end, to.port), |(node, port)| (node, *port));
-    let mut egress = ask(Direction::Egress, from, called, called_port)?;
-    if let Some(alias) = called.alias.as_ref().filter(|_| !egress.allowed) {
-        egress = ask(Direction::Egress, from, alias, called_port)?;
+    let mut egress = evaluate(Direction::Egress, from, called, called_port)?;
+    if let Some(alias) = &called.alias
+        && !egress.allowed
+    {
+        egress = evaluate(Direction::Egress, from, alias, called_port)?;
     }
-    let mut ingress = ask(Direction::Ingress, from, &to.end, to.port)?;
-    if let Some(alias) = from.alias.as_ref().filter(|_| !ingress.allowed) {
-        ingress = ask(Direction::Ingress, alias, &to.end, to.port)?;
+    let mut ingress = evaluate(Direction::Ingress, from, &to.end, to.port)?;
+    if let Some(alias) = &from.alias
+        && !ingress.allowed
+    {
+        ingress = evaluate(Direction::Ingress, alias, &to.end, to.port)?;
     }
     // Connections from outside may also enter at the endpoint's own node, and keep their source.
-    if let Some(relay) = to.relay.as_ref().filter(|_| ingress.allowed || from.node.is_some()) {
-        ingress = ask(Direction::Ingress, relay, &to.end, to.port)?;
+    if let Some(relay) = &to.relay
+        && (ingress.allowed || from.node.is_some())
+    {
+        ingress = evaluate(Direction::Ingress, relay, &to.end, to.port)?;
         ingress.reason = format!("it arrives from {}; {}", relay.name, ingress.reason);
     }
     Ok(Report { allowed: egress.allowed && ingress.allowed, endpoint: None, egress, ingress })
 }
 
 fn side(policies: &[Policy], direction: Direction, connection: &Connection, subject: &End, peer: &End) -> Side {
-    let open = |reason: String| Side { allowed: true, policies: Vec::new(), rule: None, reason };
     let name = &subject.name;
-    let Some(node) = &subject.node else { return open(format!("{name} is not on the pod network")) };
+    let Some(node) = &subject.node else { return allowed_without_policy(format!("{name} is not on the pod network")) };
     match decide(policies, direction, connection) {
-        Decision::NotIsolated => open(format!("no policy selects {name}")),
-        Decision::Itself => open("a pod always reaches itself".to_owned()),
+        Decision::NotIsolated => allowed_without_policy(format!("no policy selects {name}")),
+        Decision::Itself => allowed_without_policy("a pod always reaches itself".to_owned()),
         Decision::Allowed { policy, rule } => {
             let rule = format!("spec.{}[{rule}]", if direction == Direction::Ingress { "ingress" } else { "egress" });
             let reason = format!("allowed by {rule} of the policy {policy}");
             Side { allowed: true, policies: vec![policy.to_string()], rule: Some(rule), reason }
         }
         Decision::Denied(_) if direction == Direction::Ingress && peer.addresses_are_among(&node.addresses) => {
-            open(format!("a pod's own node, {}, always reaches it", node.name))
+            allowed_without_policy(format!("a pod's own node, {}, always reaches it", node.name))
         }
         Decision::Denied(isolating) => {
             let policies: Vec<String> = isolating.iter().map(ToString::to_string).collect();
@@ -163,4 +170,8 @@ fn side(policies: &[Policy], direction: Direction, connection: &Connection, subj
             Side { allowed: false, policies, rule: None, reason }
         }
     }
+}
+
+fn allowed_without_policy(reason: String) -> Side {
+    Side { allowed: true, policies: Vec::new(), rule: None, reason }
 }

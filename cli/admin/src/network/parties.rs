@@ -115,7 +115,10 @@ impl End {
 
     /// Its address, if it is neither a pod nor a part of Trireme.
     pub fn plain_address(&self) -> Option<IpAddr> {
-        self.addresses.first().copied().filter(|_| self.group.is_none())
+        if self.group.is_some() {
+            return None;
+        }
+        self.addresses.first().copied()
     }
 
     pub fn addresses_are_among(&self, addresses: &[IpAddr]) -> bool {

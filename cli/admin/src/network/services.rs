@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use k8s_openapi::api::{
     core::v1::{Node, Service, ServicePort},
     discovery::v1::EndpointSlice,
@@ -19,7 +19,7 @@ use trireme_placement::{nodes::internal_addresses, pod_summary::PodSummary, traf
 use super::parties::End;
 use crate::listing::list;
 
-/// One place where a connection can end.
+/// One endpoint that a connection can reach.
 pub struct Destination {
     pub end: End,
     pub port: u16,
@@ -35,7 +35,8 @@ impl Destination {
     }
 }
 
-/// `None` if the address and the port belong to no Service.
+/// The endpoints that a connection from `from` to a Service's address or node port can reach. Each names the node that would
+/// replace the connection's source address on the way, if there is one. `None` if the address and the port belong to no Service.
 pub async fn endpoints(
     client: &Client,
     from: &End,
@@ -43,20 +44,25 @@ pub async fn endpoints(
     protocol: Protocol,
     port: u16,
 ) -> Result<Option<Vec<Destination>>> {
-    let (services, nodes) = (list::<Service>(client).await?, list::<Node>(client).await?);
+    let services = list::<Service>(client).await?;
+    let nodes = list::<Node>(client).await?;
     let called_node = nodes.iter().find(|node| internal_addresses(node).any(|own| own == address));
     let is_node = called_node.is_some();
-    let is_called = |service: &Service, it: &ServicePort| {
-        Protocol::parse(it.protocol.as_deref().unwrap_or("TCP")) == Some(protocol)
-            && ((has_address(service, address) && it.port == i32::from(port)) || (is_node && it.node_port == Some(port.into())))
+    let is_called = |service: &Service, candidate: &ServicePort| {
+        let has_protocol = Protocol::parse(candidate.protocol.as_deref().unwrap_or("TCP")) == Some(protocol);
+        let is_service_port = has_address(service, address) && candidate.port == i32::from(port);
+        let is_node_port = is_node && candidate.node_port == Some(port.into());
+        has_protocol && (is_service_port || is_node_port)
     };
     let called = services.iter().find_map(|service| {
         let spec = service.spec.as_ref()?;
         Some((service, spec, spec.ports.iter().flatten().find(|it| is_called(service, it))?))
     });
     let Some((service, spec, called)) = called else {
-        let owner = services.iter().find(|service| !is_node && has_address(service, address));
-        return owner.map_or(Ok(None), |it| Err(anyhow::anyhow!("the Service {} has no such port", ObjectKey::of(it))));
+        if !is_node && let Some(owner) = services.iter().find(|service| has_address(service, address)) {
+            bail!("the Service {} has no such port", ObjectKey::of(owner));
+        }
+        return Ok(None);
     };
     let key = ObjectKey::of(service);
     let slices = Api::<EndpointSlice>::namespaced(client.clone(), &key.namespace);
@@ -64,15 +70,15 @@ pub async fn endpoints(
     let slices = slices.with_context(|| format!("cannot read the endpoints of the Service {key}"))?;
     let is_cluster_ip = spec.cluster_ips.iter().flatten().any(|it| it.parse() == Ok(address));
     let is_local = spec.external_traffic_policy.as_deref() == Some("Local");
-    let is_on = |end: &End, node: &Node| end.node.as_ref().is_some_and(|own| own.name == name(&node.metadata));
-    let other_node = called_node.filter(|node| !is_on(from, node));
+    let other_node = called_node.filter(|node| !runs_on(from, node));
     // The nodes that may choose the endpoint. For any address but a node's, a pod's own node does that.
     let entries: Vec<&Node> = match other_node {
         Some(node) => vec![node],
-        None => nodes.iter().filter(|node| from.node.is_none() || is_on(from, node)).collect(),
+        None => nodes.iter().filter(|node| from.node.is_none() || runs_on(from, node)).collect(),
     };
     let node_port = || other_node.map(|node| (End::of_node(node), port));
-    let (pods, gateways) = (list::<PodSummary>(client).await?, gateways(nodes.iter()).addresses);
+    let pods = list::<PodSummary>(client).await?;
+    let gateways = gateways(nodes.iter()).addresses;
     let mut destinations = Vec::new();
     for slice in slices.iter().filter(|slice| (slice.address_type == "IPv4") == address.is_ipv4()) {
         let ports = slice.ports.iter().flatten();
@@ -85,11 +91,11 @@ pub async fn endpoints(
                 return Ok(Some(vec![Destination { node_port: node_port(), ..Destination::new(end, port) }]));
             }
             let end = End::among(client, &pods, endpoint).await?;
-            let elsewhere = entries.iter().find(|node| end.node.is_some() && !is_on(&end, node));
+            let elsewhere = entries.iter().find(|node| end.node.is_some() && !runs_on(&end, node));
             if is_local && other_node.is_some() && elsewhere.is_some() {
                 continue;
             }
-            let relay = elsewhere.filter(|_| !is_cluster_ip && !is_local).map(|node| End::of_node(node));
+            let relay = if is_cluster_ip || is_local { None } else { elsewhere.map(|node| End::of_node(node)) };
             destinations.push(Destination { end, port: target, relay, node_port: node_port() });
         }
     }
@@ -104,4 +110,8 @@ fn has_address(service: &Service, address: IpAddr) -> bool {
     let own = service.spec.iter().flat_map(|spec| spec.cluster_ips.iter().chain(&spec.external_ips).flatten());
     let balancer = service.status.iter().filter_map(|status| status.load_balancer.as_ref()?.ingress.as_ref()).flatten();
     own.chain(balancer.filter_map(|entry| entry.ip.as_ref())).any(|text| text.parse() == Ok(address))
+}
+
+fn runs_on(end: &End, node: &Node) -> bool {
+    end.node.as_ref().is_some_and(|own| own.name == name(&node.metadata))
 }

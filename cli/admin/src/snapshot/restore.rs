@@ -12,7 +12,7 @@ use trireme_consensus::{LOG_DIR, Member, Restore, RestoreError, STATE_DIR, resto
 use trireme_localcluster::{
     args::{DataDirArgs, LifetimeArgs},
     layout::Layout,
-    spec::{ClusterSpec, MasterSpec},
+    spec::ClusterSpec,
     start::{self, UpArgs},
 };
 use trireme_output::{remark, say};
@@ -150,8 +150,11 @@ impl Restoration {
     }
 
     fn restore_cluster(&self, spec: &ClusterSpec) -> Result<Restored> {
-        let member = |master: &MasterSpec| InitialMember { name: master.name.clone(), peer_address: master.peer.to_string() };
-        let members: Vec<InitialMember> = spec.masters.iter().map(member).collect();
+        let members: Vec<InitialMember> = spec
+            .masters
+            .iter()
+            .map(|master| InitialMember { name: master.name.clone(), peer_address: master.peer.to_string() })
+            .collect();
         let write = |staging: &Path| {
             let layout = Layout::find(Some(staging))?;
             let mut all = Vec::new();
@@ -258,7 +261,7 @@ mod tests {
         assert!(!target.exists());
         restoration.write_staged(|staging| Ok(fs::write(staging.join("a"), "whole")?), &["a"]).unwrap();
         assert_eq!(fs::read_to_string(target.join("a")).unwrap(), "whole");
-        assert!(check_empty(&target).is_err());
+        assert!(check_empty(&target).unwrap_err().to_string().contains("is not empty"));
         assert!(check_empty(&dir.path().join("other")).is_ok());
     }
 }

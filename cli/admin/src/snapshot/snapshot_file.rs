@@ -47,8 +47,7 @@ impl PartialFile {
 
     /// Syncs the file, checks that it is a whole snapshot, and moves it to the target.
     pub fn finish(mut self) -> Result<Description> {
-        let failed = || format!("cannot write {}", self.path.display());
-        self.file.sync_all().with_context(failed)?;
+        self.file.sync_all().with_context(|| format!("cannot write {}", self.path.display()))?;
         let description = verify(&self.path).context("the received file is not a complete snapshot")?;
         // Another command may have written the target in the meantime.
         check_free(&self.target, self.existing)?;
@@ -130,7 +129,8 @@ mod tests {
             partial.finish()
         };
         let chunks = chunks();
-        assert!(write(Existing::Refuse, &chunks[..chunks.len() - 1]).is_err(), "it is cut off");
+        let cut_off = write(Existing::Refuse, &chunks[..chunks.len() - 1]).unwrap_err();
+        assert_eq!(cut_off.to_string(), "the received file is not a complete snapshot");
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
         assert_eq!(write(Existing::Refuse, &chunks).unwrap().keys, 1);
         assert_eq!(fs::metadata(&target).unwrap().permissions().mode() & 0o777, 0o600);

@@ -21,7 +21,11 @@ pub async fn run(args: CheckArgs) -> Result<()> {
     let reports = read_cluster(&args.api.connect().await?).await?.reports();
     match args.output {
         OutputFormat::Json => say!("{}", serde_json::to_string_pretty(&reports)?),
-        OutputFormat::Table => reports.iter().for_each(print),
+        OutputFormat::Table => {
+            for report in &reports {
+                print(report);
+            }
+        }
     }
     if reports.is_empty() {
         bail!("no node and no master has a zone");
@@ -34,7 +38,11 @@ pub async fn run(args: CheckArgs) -> Result<()> {
 
 /// Prints what would not survive the loss of one zone.
 pub async fn print_zone(client: &Client, zone: &str) -> Result<()> {
-    read_cluster(client).await?.reports().iter().filter(|report| report.zone == zone).for_each(print);
+    for report in read_cluster(client).await?.reports() {
+        if report.zone == zone {
+            print(&report);
+        }
+    }
     Ok(())
 }
 
