@@ -68,7 +68,7 @@ pub struct Inventory {
 /// What the first object of each collection tells.
 pub struct Estimate {
     pub objects: u64,
-    /// Events may be in an etcd of their own, whose revision can be higher than that of the other objects.
+    /// Events may be in an etcd of their own, whose revision can be higher than the main etcd's revision.
     pub highest_revision: u64,
 }
 

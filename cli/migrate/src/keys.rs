@@ -23,7 +23,7 @@ const K3S_DIRECTORY: &str = "/var/lib/rancher/k3s/server/tls";
 const CLIENT_LIFETIME: Lifetime = Lifetime::days(36_500);
 
 pub struct ImportedKeys {
-    /// The cluster's CA. Its certificate is followed by those of other trusted CAs.
+    /// The cluster's CA. Its certificate is followed by the certificates of other trusted CAs.
     pub ca: Credentials,
     /// The files that every master needs.
     pub files: Vec<KeyFile>,

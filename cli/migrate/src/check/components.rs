@@ -121,15 +121,19 @@ fn check_service(service: &Value) -> Option<Problem> {
     let label = find_label(service.at("spec.selector"), &CONTROL_PLANE_LABELS)?;
     let remedy = "For metrics, scrape the endpoints of the Service default/kubernetes.";
     let is_in_system_namespace = service.at("metadata.namespace") == "kube-system";
-    is_in_system_namespace
-        .then(|| Problem::new(Level::Different, format!("it selects {label}, but masters are not pods"), remedy))
+    if !is_in_system_namespace {
+        return None;
+    }
+    Some(Problem::new(Level::Different, format!("it selects {label}, but masters are not pods"), remedy))
 }
 
 fn check_node(node: &Value) -> Option<Problem> {
     let remedy = format!("Give it the label {ZONE_LABEL}, if your machines are in several zones.");
     let has_no_zone = node.at("metadata.labels")[ZONE_LABEL].is_null();
-    has_no_zone
-        .then(|| Problem::new(Level::Different, "it has no zone, so it takes no part in zone spread and fail-over", remedy))
+    if !has_no_zone {
+        return None;
+    }
+    Some(Problem::new(Level::Different, "it has no zone, so it takes no part in zone spread and fail-over", remedy))
 }
 
 fn check_policy(policy: &Value, api_servers: &[IpAddr]) -> Vec<Problem> {
@@ -139,7 +143,7 @@ fn check_policy(policy: &Value, api_servers: &[IpAddr]) -> Vec<Problem> {
     for peer in sources.chain(destinations) {
         let labels = selected_labels(&peer["podSelector"]);
         let may_select_system_pods = peer.has("namespaceSelector") || policy.at("metadata.namespace") == "kube-system";
-        if let Some(label) = find_label(&labels, &CONTROL_PLANE_LABELS).filter(|_| may_select_system_pods) {
+        if may_select_system_pods && let Some(label) = find_label(&labels, &CONTROL_PLANE_LABELS) {
             let text = format!("it names pods with {label}, but masters are not pods");
             problems.push(Problem::new(Level::Different, text, "Allow the addresses of the masters with an ipBlock."));
         }

@@ -29,6 +29,8 @@ struct Manifest {
     location: String,
 }
 
+/// Checks the objects in manifest files. CRDs are registered first, so that custom resources are known wherever they stand. A
+/// file that cannot be read becomes a finding, and does not end the check.
 pub(super) fn check(paths: &[PathBuf], checker: &mut Checker) -> Result<()> {
     let mut manifests = Vec::new();
     for path in paths {
@@ -46,7 +48,8 @@ pub(super) fn check(paths: &[PathBuf], checker: &mut Checker) -> Result<()> {
     }
     manifests.sort_by_key(|manifest| manifest.object["kind"] != "Ingress");
     for Manifest { object, location } in manifests {
-        let (api_version, kind) = (object["apiVersion"].text(), object["kind"].text());
+        let api_version = object["apiVersion"].text();
+        let kind = object["kind"].text();
         if api_version.is_empty() != kind.is_empty() {
             let problem = "it has only one of `apiVersion` and `kind`";
             checker.findings.push(Finding::new(Level::Refused, location, problem, "Add the other one."));
@@ -72,7 +75,6 @@ fn files_in(path: &Path) -> Result<Vec<PathBuf>> {
     if !path.metadata().with_context(|| format!("cannot read {}", path.display()))?.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
-    let is_visible = |entry: &DirEntry| entry.depth() == 0 || !entry.file_name().to_string_lossy().starts_with('.');
     let mut files = Vec::new();
     for entry in WalkDir::new(path).follow_links(true).sort_by_file_name().into_iter().filter_entry(is_visible) {
         let entry = match entry {
@@ -141,4 +143,9 @@ fn add_if_crd(object: &Value, checker: &mut Checker) {
     if let Some(versions) = custom::versions(&crd) {
         checker.api.registry.add(&versions);
     }
+}
+
+/// Hidden files and directories are skipped, unless the user has named them.
+fn is_visible(entry: &DirEntry) -> bool {
+    entry.depth() == 0 || !entry.file_name().to_string_lossy().starts_with('.')
 }

@@ -46,7 +46,7 @@ pub struct CheckArgs {
     pub output: OutputFormat,
 }
 
-/// `setting_names` are those of `trireme master`.
+/// `setting_names` lists the settings that `trireme master` accepts.
 pub async fn run(args: CheckArgs, setting_names: &[String], now: Timestamp) -> Result<()> {
     let checker = if args.filename.is_empty() {
         check_cluster(&args, setting_names, now).await?

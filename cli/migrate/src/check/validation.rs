@@ -28,7 +28,8 @@ pub enum Origin {
     Manifest,
 }
 
-/// Leaves the object decoded, if it can be.
+/// Finds what Trireme would refuse or ignore in an object: unknown fields, fields behind disabled feature gates, validation
+/// errors, and a size that the store does not accept. Decodes `object` in place. If that fails, it is the only problem reported.
 pub fn check(resource: &Resource, object: &mut Value, origin: Origin, gates: &FeatureGates, now: Timestamp) -> Vec<Problem> {
     let unknown_fields = match resource.behaviour.decode(object) {
         Ok(unknown_fields) => unknown_fields,
@@ -77,7 +78,7 @@ fn errors(resource: &Resource, object: &Value, origin: Origin, context: &Context
     let findings = Findings::default();
     trireme_kinds::metadata::validate(resource, &findings.root(&new), old);
     resource.behaviour.validate(&findings.root(&new), old, context);
-    // The warnings are those of Kubernetes, so they are no differences.
+    // Kubernetes gives the same warnings, so they are not reported as differences.
     findings.into_result().err().unwrap_or_default().iter().map(ToString::to_string).collect()
 }
 

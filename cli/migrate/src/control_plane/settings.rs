@@ -1,6 +1,6 @@
 //! Translates the flags of the old control plane into the settings of a master. No I/O.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fmt::Display};
 
 use trireme_apiserver::PluginSwitches;
 use trireme_kinds::{features::FeatureGates, runtime_config::RuntimeConfig};
@@ -73,16 +73,16 @@ pub struct Translation {
 }
 
 impl ControlPlane {
-    /// `setting_names` are those of `trireme master`.
+    /// `setting_names` lists the settings that `trireme master` accepts.
     pub fn translate(&self, setting_names: &[String]) -> Translation {
         let mut translation = Translation::default();
         translation.add_flags(API_SERVER, &self.api_server, setting_names);
         translation.add_flags(CONTROLLER_MANAGER, &self.controller_manager, &[]);
         translation.add_flags(SCHEDULER, &self.scheduler, &[]);
-        translation.keep_items("feature-gates", |gate| gate.parse::<FeatureGates>().map(drop));
-        translation.keep_items("runtime-config", |version| version.parse::<RuntimeConfig>().map(drop));
-        translation.keep_items("enable-admission-plugins", |name| PluginSwitches::new(&[name.to_owned()], &[]).map(drop));
-        translation.keep_items("disable-admission-plugins", |name| PluginSwitches::new(&[], &[name.to_owned()]).map(drop));
+        translation.keep_valid_items("feature-gates", |gate| gate.parse::<FeatureGates>().map(drop));
+        translation.keep_valid_items("runtime-config", |version| version.parse::<RuntimeConfig>().map(drop));
+        translation.keep_valid_items("enable-admission-plugins", |name| PluginSwitches::new(&[name.to_owned()], &[]).map(drop));
+        translation.keep_valid_items("disable-admission-plugins", |name| PluginSwitches::new(&[], &[name.to_owned()]).map(drop));
         if !self.knows_api_server_flags() {
             translation.findings.push(Finding::new(
                 Level::Unchecked,
@@ -130,7 +130,7 @@ impl ControlPlane {
 }
 
 impl Translation {
-    /// Those of the old cluster, unless the user has `given` others.
+    /// The old cluster's feature gates and runtime configuration, unless the user has `given` others.
     pub fn api_switches(&self, given: &ApiSwitches) -> ApiSwitches {
         ApiSwitches {
             feature_gates: given.feature_gates.as_ref().or(self.settings.get("feature-gates")).cloned(),
@@ -154,7 +154,7 @@ impl Translation {
     }
 
     /// Removes the items of a list that a master would refuse to start with.
-    fn keep_items(&mut self, setting: &str, check: impl Fn(&str) -> Result<(), String>) {
+    fn keep_valid_items<E: Display>(&mut self, setting: &str, check: impl Fn(&str) -> Result<(), E>) {
         let Some(list) = self.settings.remove(setting) else { return };
         let mut kept = Vec::new();
         for item in list.split(',').map(str::trim).filter(|item| !item.is_empty()) {

@@ -105,7 +105,7 @@ pub fn export(state: &StateMachine, encryption: &Encryption, target: &ExportTarg
     Ok(count)
 }
 
-/// Leaves out the keys that are no objects, such as those of Trireme's machines. kube-apiserver rebuilds the allocations.
+/// Leaves out the keys that are not objects, such as Trireme's machine records. kube-apiserver rebuilds the allocations.
 fn read_objects(state: &StateMachine, encryption: &Encryption) -> Result<Vec<KeyValue>> {
     let mut rows = Vec::new();
     let mut failure = None;
@@ -192,7 +192,7 @@ fn write_database(file: &File, mut objects: Vec<KeyValue>, last_revision: i64) -
     let mut writer = BoltWriter::new(file)?;
     writer.add_bucket("key", &history)?;
     writer.add_bucket("lease", &[(EVENT_LEASE.id.to_be_bytes().to_vec(), EVENT_LEASE.encode_to_vec())])?;
-    // etcd goes on from the revision of its last compaction, if that is higher than those of its keys.
+    // etcd goes on from the revision of its last compaction, if that is higher than every key's revision.
     let compaction = ["finishedCompactRev", "scheduledCompactRev"].map(|name| (name.into(), revision_key(last_revision, 0)));
     writer.add_bucket("meta", &compaction)?;
     for name in EMPTY_BUCKETS {
