@@ -29,7 +29,8 @@ pub fn check_is_own(address: IpAddr) -> Result<()> {
     Ok(())
 }
 
-/// The address that a command is to use on a machine that had `recorded`: the one of `--address`, or the one that DHCP has given it.
+/// The address that a command is to use on a machine that had `recorded`: the one of `--address`, or the one that DHCP has given
+/// it.
 pub async fn current(recorded: IpAddr, given: Option<IpAddr>) -> Result<IpAddr> {
     if let Some(given) = given {
         return check_is_own(given).map(|()| given);
@@ -50,7 +51,7 @@ pub fn towards(destination: IpAddr, network: &MachineNetwork) -> Option<IpAddr> 
     stable.clone().find(|address| *address == source).or(stable.next()).or(Some(source))
 }
 
-/// The address of a cluster's first machine: that of its default route, or else its only one. Names the other choices.
+/// The address of a cluster's first machine: the address of its default route, or else its only one. Names the other choices.
 pub fn choose_for_first_machine(network: &MachineNetwork) -> Result<IpAddr> {
     let by_default_route = OUTSIDE.into_iter().find_map(|outside| towards(outside, network));
     let mut choices: Vec<&InterfaceAddress> = network.addresses.iter().collect();
@@ -87,8 +88,8 @@ fn remembered_interface() -> Option<String> {
     Some(trireme_text::read_file(Path::new(INTERFACE_FILE)).ok()?.trim().to_owned())
 }
 
-/// The address that has replaced `lost` on its interface, for example with a new DHCP lease. `None` if the machine still has `lost`,
-/// or if the interface does not have exactly one other address.
+/// The address that has replaced `lost` on its interface, for example with a new DHCP lease. `None` if the machine still has
+/// `lost`, or if the interface does not have exactly one other address.
 pub async fn successor(lost: IpAddr) -> Option<IpAddr> {
     if is_own(lost) {
         return None;

@@ -116,15 +116,9 @@ pub fn processor(path: &Path) -> Result<&'static str> {
 pub fn copy(from: &str, to: &str) -> Result<()> {
     let temporary = partial(Path::new(to));
     let dir = temporary.parent().unwrap_or(Path::new("/"));
-    let copying = || {
-        fs::create_dir_all(dir)?;
-        fs::copy(from, &temporary)?;
-        fs::set_permissions(&temporary, fs::Permissions::from_mode(0o755))?;
-        File::open(&temporary)?.sync_all()?;
-        fs::rename(&temporary, to)?;
-        File::open(dir)?.sync_all()
-    };
-    copying().inspect_err(|_| drop(fs::remove_file(&temporary))).with_context(|| format!("cannot write {to}"))
+    copy_atomically(from, to, &temporary, dir)
+        .inspect_err(|_| drop(fs::remove_file(&temporary)))
+        .with_context(|| format!("cannot write {to}"))
 }
 
 /// Runs a command of a trireme binary, and returns what it prints. The error is the first line of its problem.
@@ -143,6 +137,16 @@ pub async fn run(program: &str, arguments: &[&str]) -> Result<String> {
     let problem = problem.lines().next().map(|line| line.trim_start_matches("trireme: ").trim_start_matches("error: "));
     ensure!(output.status.success(), "{}", problem.map_or_else(|| output.status.to_string(), str::to_owned));
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
+
+/// Copies through `temporary`, which must be in `dir` like `to`, so that a crash leaves either the old or the new binary.
+fn copy_atomically(from: &str, to: &str, temporary: &Path, dir: &Path) -> std::io::Result<()> {
+    fs::create_dir_all(dir)?;
+    fs::copy(from, temporary)?;
+    fs::set_permissions(temporary, fs::Permissions::from_mode(0o755))?;
+    File::open(temporary)?.sync_all()?;
+    fs::rename(temporary, to)?;
+    File::open(dir)?.sync_all()
 }
 
 #[cfg(test)]

@@ -195,11 +195,8 @@ impl Cluster {
         machines.sort_by_key(|MachineClient { machine, .. }| {
             (machine.zone == self.own.zone, machine.zone.clone(), machine.name == self.own.name, machine.role.is_voter())
         });
-        let go_together = |one: &MachineClient, next: &MachineClient| {
-            one.machine.zone == next.machine.zone && !one.machine.role.is_voter() && !next.machine.role.is_voter()
-        };
         let mut finished = 0;
-        for group in machines.chunk_by(go_together) {
+        for group in machines.chunk_by(are_nodes_of_one_zone) {
             // The first node of a zone goes alone, so that a fault of all of them stops one.
             let (first, others) = group.split_at(1);
             for batch in std::iter::once(first).chain(others.chunks(CONCURRENT_MACHINES)) {
@@ -273,4 +270,8 @@ impl Cluster {
         // The lock stays, because the change of a machine may still be in progress.
         interrupt.run_until_cancelled(self.exclusively(work)).await.context(INTERRUPTED)?
     }
+}
+
+fn are_nodes_of_one_zone(one: &MachineClient, next: &MachineClient) -> bool {
+    one.machine.zone == next.machine.zone && !one.machine.role.is_voter() && !next.machine.role.is_voter()
 }

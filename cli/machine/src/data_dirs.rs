@@ -110,7 +110,9 @@ pub async fn relocate(service: Service, machine: &Machine, target: &Path) -> Res
     say!("Moving the {}'s data to {}.", service.name(), target.display());
     service.stop().await?;
     if let Err(error) = copy(service, machine, &source, target).await {
-        entries(target).iter().try_for_each(remove)?;
+        for entry in entries(target) {
+            remove(entry)?;
+        }
         service.start().await?;
         return Err(error.context(format!("the data stay in {}", source.display())));
     }
@@ -126,7 +128,9 @@ pub async fn relocate(service: Service, machine: &Machine, target: &Path) -> Res
 }
 
 async fn copy(service: Service, machine: &Machine, source: &Path, target: &Path) -> Result<()> {
-    entries(target).iter().try_for_each(remove)?;
+    for entry in entries(target) {
+        remove(entry)?;
+    }
     let parts = match service {
         Service::Master => master_data::PARTS.iter().map(|part| source.join(part)).collect(),
         Service::Node => {

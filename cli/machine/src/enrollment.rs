@@ -244,7 +244,10 @@ impl<'a> Enrollment<'a> {
         paths.extend(markers.map(|entry| entry.path()));
         paths.extend([files().key("ca"), Path::new(PKI).join("next"), imported::KEYS.into()]);
         paths.extend([KUBECONFIG, MASTERS, settings::NODE_DEFAULTS, &Service::Master.settings_file()].map(PathBuf::from));
-        paths.iter().try_for_each(remove)
+        for path in paths {
+            remove(path)?;
+        }
+        Ok(())
     }
 }
 
@@ -258,7 +261,9 @@ async fn start_member(machine: &Machine) -> Result<()> {
     Service::Master.check_settings(binary::INSTALLED).await?;
     Service::Master.start().await?;
     let member_id = Chosen::of_this_machine()?.text("member-id").and_then(|id| id.parse::<MemberId>().ok());
-    if let Some(id) = member_id.filter(|_| machine.role.has_master()) {
+    if let Some(id) = member_id
+        && machine.role.has_master()
+    {
         promote_when_caught_up(&installed::etcd_client()?, id.0, CATCH_UP_TIMEOUT, || readiness::check_running(Service::Master))
             .await?;
     }
@@ -277,7 +282,9 @@ async fn remove_unwanted_node(machine: &Machine) -> Result<()> {
         Err(error) if !is_not_found(&error) => bail!("cannot delete the Node: {error}; run this command again"),
         _ => node_data::delete_all_but_volumes(&Service::Node.data_dir())?,
     }
-    [files().certificate("node"), files().key("node"), Service::Node.settings_file().into()].iter().try_for_each(remove)
+    remove(files().certificate("node"))?;
+    remove(files().key("node"))?;
+    remove(Service::Node.settings_file())
 }
 
 /// `None` removes the label.
@@ -337,7 +344,7 @@ pub async fn rejoin_if_replaced() -> Result<()> {
 async fn rejoin(successor: SocketAddr) -> Result<()> {
     say!("The cluster was recovered at {}; joining it.", successor.ip());
     let description = Description::load_existing()?;
-    let masters = MastersClient::of(&client::master(successor, &own_ca_bundle()?)?);
+    let masters = MastersClient::for_master(&client::master(successor, &own_ca_bundle()?)?);
     let rejoined = async { Enrollment::with_secret(&description, masters, Chosen::default()).await?.run().await }.await;
     if rejoined.is_err() && services::has_systemd() {
         // The service finds the recovered cluster again, and starts another attempt.

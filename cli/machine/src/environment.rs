@@ -39,7 +39,8 @@ pub fn parse_assignment(text: &str) -> Result<(String, String)> {
     Ok((name.to_owned(), value.to_owned()))
 }
 
-/// Fails if the variable names a proxy that the services would ignore. The error does not quote it, because it may have a password.
+/// Fails if the variable names a proxy that the services would ignore. The error does not quote it, because it may have a
+/// password.
 pub fn check_proxy(name: &str, value: &str) -> Result<()> {
     if !["HTTP_PROXY", "HTTPS_PROXY"].contains(&name) || value.is_empty() {
         return Ok(());
@@ -91,8 +92,7 @@ fn parse(text: &str) -> Variables {
 }
 
 fn unquote(value: &str) -> String {
-    let between = |quote: char| value.strip_prefix(quote)?.strip_suffix(quote);
-    let Some(quoted) = between('"') else { return between('\'').unwrap_or(value).to_owned() };
+    let Some(quoted) = between_quotes(value, '"') else { return between_quotes(value, '\'').unwrap_or(value).to_owned() };
     let mut plain = String::new();
     let mut letters = quoted.chars().peekable();
     while let Some(letter) = letters.next() {
@@ -100,6 +100,10 @@ fn unquote(value: &str) -> String {
         plain.push(escaped.unwrap_or(letter));
     }
     plain
+}
+
+fn between_quotes(value: &str, quote: char) -> Option<&str> {
+    value.strip_prefix(quote)?.strip_suffix(quote)
 }
 
 #[cfg(test)]

@@ -55,7 +55,7 @@ pub async fn follow(slices: Arc<Informer<EndpointSlice>>, mut on_change: impl Fn
     }
 }
 
-/// The masters of a node. It remembers what it has learned, for a start when those of its settings are gone.
+/// The masters of a node. The list is saved, so that the node can start even when the masters in its settings are gone.
 pub struct NodeMasters {
     configured: Vec<String>,
     file: PathBuf,

@@ -1,4 +1,4 @@
-//! Tells the Nodes of stock kubelets from those of Trireme's node agent.
+//! Distinguishes Nodes that run a stock kubelet from Nodes that run Trireme's node agent.
 
 use k8s_openapi::api::core::v1::Node;
 use serde_json::json;

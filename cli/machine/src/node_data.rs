@@ -13,8 +13,8 @@ use crate::services::{remove, remove_or_empty};
 const OWN_ENTRIES: [&str; 7] = ["authority-key", "dns.json", "images", "masters", "node.json", "pods", "runtime"];
 /// The volumes of the built-in provisioner.
 const PROVISIONED: &str = "pods/volumes";
-/// The mount points of drivers. A pod writes to the node's own disk there if the driver's mount has not reached the node. `*` stands
-/// for any name, `DIGEST` for a SHA-256, and `FLEX` for any type of volume that is not built in.
+/// The mount points of drivers. A pod writes to the node's own disk there if the driver's mount has not reached the node. `*`
+/// stands for any name, `DIGEST` for a SHA-256, and `FLEX` for any type of volume that is not built in.
 const MOUNT_POINTS: [&str; 6] = [
     "pods/pods/*/volumes/kubernetes.io~csi/*/mount",
     "pods/pods/*/volumes/FLEX/*",
@@ -32,7 +32,8 @@ const CLAIM_RECORDS: &str = ".claims";
 /// The directory of the built-in provisioner, if it has volumes.
 pub fn provisioned_volumes(data: &Path) -> Option<PathBuf> {
     let directory = data.join(PROVISIONED);
-    entries(&directory).iter().any(|entry| !entry.ends_with(CLAIM_RECORDS)).then_some(directory)
+    let has_volumes = entries(&directory).iter().any(|entry| !entry.ends_with(CLAIM_RECORDS));
+    has_volumes.then_some(directory)
 }
 
 /// The directories below `data` that have files of volumes. The volumes must be unmounted.
@@ -79,7 +80,10 @@ fn delete_except(path: &Path, kept: &[PathBuf]) -> Result<()> {
     if !kept.iter().any(|one| one.starts_with(path)) {
         return remove(path);
     }
-    entries(path).iter().try_for_each(|entry| delete_except(entry, kept))
+    for entry in entries(path) {
+        delete_except(&entry, kept)?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -36,8 +36,8 @@ pub struct Overlap {
 }
 
 impl Ranges {
-    /// Those of a master with these settings.
-    pub fn of(master: &Settings) -> Result<Self> {
+    /// The ranges that a master with these settings uses.
+    pub fn from_settings(master: &Settings) -> Result<Self> {
         Ok(Self { pods: parse(master, POD_CIDR, IpCidr::PODS)?, services: parse(master, SERVICE_CIDR, IpCidr::SERVICES)? })
     }
 
@@ -66,11 +66,8 @@ impl Ranges {
 
     /// Fails unless running pods and Services keep their addresses with the `new` ranges.
     pub fn check_change_to(&self, new: &Self) -> Result<()> {
-        let keeps = |old: &[IpCidr], new: &[IpCidr]| {
-            old.len() <= new.len() && old.iter().zip(new).all(|(old, new)| new.contains_range(*old))
-        };
         ensure!(
-            keeps(&self.pods, &new.pods),
+            keeps_ranges(&self.pods, &new.pods),
             "pods have addresses of the current {POD_CIDR}; give a range that contains it, or add one of the other IP family"
         );
         ensure!(
@@ -92,7 +89,7 @@ impl TryFrom<Settings> for Ranges {
     type Error = anyhow::Error;
 
     fn try_from(settings: Settings) -> Result<Self> {
-        Self::of(&settings)
+        Self::from_settings(&settings)
     }
 }
 
@@ -108,8 +105,8 @@ fn overlaps(one: IpCidr, other: IpCidr) -> bool {
     one.contains_range(other) || other.contains_range(one)
 }
 
-/// Completes the settings of a new cluster's first master, which has `address`. A range that the user has not given is of the same
-/// IP family as the address, and is not used by the machine's networks.
+/// Completes the settings of a new cluster's first master, which has `address`. A range that the user has not given is of the
+/// same IP family as the address, and is not used by the machine's networks.
 pub fn choose(master: &mut Settings, address: IpAddr, network: &MachineNetwork) -> Result<Ranges> {
     let mut used: Vec<IpCidr> = network.addresses.iter().map(|own| own.subnet).collect();
     used.extend(network.routes.iter().filter(|route| route.prefix_length() >= SHORTEST_ROUTE_PREFIX));
@@ -132,7 +129,7 @@ pub fn choose(master: &mut Settings, address: IpAddr, network: &MachineNetwork) 
             master.insert(name.to_owned(), json!(free.to_string()));
         }
     }
-    let ranges = Ranges::of(master)?;
+    let ranges = Ranges::from_settings(master)?;
     let family = if address.is_ipv4() { "IPv4" } else { "IPv6" };
     let is_of_family = |range: &IpCidr| range.is_ipv4() == address.is_ipv4();
     ensure!(
@@ -145,6 +142,11 @@ pub fn choose(master: &mut Settings, address: IpAddr, network: &MachineNetwork) 
         None => {}
     }
     Ok(ranges)
+}
+
+/// Whether each range in `old` lies within the range at the same position in `new`.
+fn keeps_ranges(old: &[IpCidr], new: &[IpCidr]) -> bool {
+    old.len() <= new.len() && old.iter().zip(new).all(|(old, new)| new.contains_range(*old))
 }
 
 #[cfg(test)]
@@ -183,7 +185,7 @@ mod tests {
 
     #[test]
     fn ranges_can_only_grow() {
-        let current = Ranges::of(&Settings::new()).unwrap();
+        let current = Ranges::from_settings(&Settings::new()).unwrap();
         for (new, is_allowed) in [
             ("pod-cidr=10.244.0.0/14", true),
             ("pod-cidr=10.244.0.0/16,fd00:10:244::/48 service-cidr=10.96.0.0/12,fd00:10:96::/112", true),
@@ -191,7 +193,7 @@ mod tests {
             ("pod-cidr=10.244.0.0/17", false),
             ("service-cidr=10.96.0.0/11", false),
         ] {
-            assert_eq!(current.check_change_to(&Ranges::of(&settings(new)).unwrap()).is_ok(), is_allowed, "{new}");
+            assert_eq!(current.check_change_to(&Ranges::from_settings(&settings(new)).unwrap()).is_ok(), is_allowed, "{new}");
         }
     }
 }

@@ -128,7 +128,6 @@ impl Chosen {
 
     /// The settings in this machine's files.
     pub fn of_this_machine() -> Result<Self> {
-        let read_if_present = |service: Service| if service.has_settings() { read(service) } else { Ok(Settings::new()) };
         Ok(Self { master: read_if_present(Service::Master)?, node: read_if_present(Service::Node)? })
     }
 
@@ -144,7 +143,7 @@ impl Chosen {
         Ok(Self { master, node })
     }
 
-    /// These settings, and those of `defaults` that they lack.
+    /// These settings, with the missing ones taken from `defaults`.
     pub fn or(&self, mut defaults: Self) -> Self {
         defaults.master.extend(self.master.clone());
         defaults.node.extend(self.node.clone());
@@ -313,6 +312,10 @@ pub fn list(settings: &Settings, name: &str) -> Vec<String> {
 
 pub fn own_cluster_id() -> Result<String> {
     text(&read(Service::Master)?, "cluster-id").with_context(|| format!("{} has no cluster-id", Service::Master.settings_file()))
+}
+
+fn read_if_present(service: Service) -> Result<Settings> {
+    if service.has_settings() { read(service) } else { Ok(Settings::new()) }
 }
 
 #[cfg(test)]

@@ -39,7 +39,7 @@ use crate::{
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub async fn apply(change: &Reconfiguration) -> Result<()> {
-    // After an interrupted change of the role, the services are not those of the role, and only this can finish it.
+    // After an interrupted change of the role, the services do not match the role, and only this change can finish the job.
     let is_only_role =
         change.role.is_some() && *change == Reconfiguration { role: change.role.clone(), ..Reconfiguration::default() };
     if !is_only_role {
@@ -55,6 +55,10 @@ pub async fn apply(change: &Reconfiguration) -> Result<()> {
     }
 }
 
+/// Writes the changed files, and restarts the services that they affect. If the machine was ready before and does not become
+/// ready again, the old files are restored and the services restart once more. If it was not ready, the change stays, because it
+/// may be part of a repair. A marker file records each restart that is due, so that an interrupted change is finished by the next
+/// one.
 async fn apply_to_files(change: &Reconfiguration) -> Result<()> {
     let before = Description::load_existing()?;
     let mut after = before.clone();
@@ -125,7 +129,7 @@ async fn write_files(change: &Reconfiguration, before: &Machine, after: &Descrip
         check_new_address(before, machine, &new).await?;
     }
     if machine.role.has_master() && Service::Master.has_settings() {
-        Ranges::of(&old.master)?.check_change_to(&Ranges::of(&new.master)?)?;
+        Ranges::from_settings(&old.master)?.check_change_to(&Ranges::from_settings(&new.master)?)?;
         write_files_of_master(change, machine, &old, &new)?;
     }
     if machine.role.has_node() && Service::Node.has_settings() {
@@ -161,7 +165,7 @@ async fn check_new_address(before: &Machine, machine: &Machine, settings: &Chose
     );
     if machine.role.has_master() {
         let network = trireme_network::machine_network::MachineNetwork::read().await?;
-        if let Some(overlap) = Ranges::of(&settings.master)?.overlap(address, &network) {
+        if let Some(overlap) = Ranges::from_settings(&settings.master)?.overlap(address, &network) {
             ensure!(!overlap.is_fatal, "{}; give the machine an address outside that range", overlap.message);
         }
     }

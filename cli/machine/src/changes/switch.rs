@@ -102,7 +102,7 @@ async fn make(change: Change) -> Result<()> {
     let machine = Description::load_existing()?.machine;
     match change {
         Change::RunNext => {
-            // After an interrupted change, it is older than the binary of this process.
+            // After an interrupted change, the saved binary is older than this process's binary, and must be kept.
             if !Path::new(binary::PREVIOUS).exists() {
                 binary::copy(binary::OWN, binary::PREVIOUS)?;
             }
@@ -112,9 +112,8 @@ async fn make(change: Change) -> Result<()> {
         Change::RunPrevious => run_previous(&machine).await,
         Change::Trust(ca_bundle) => {
             let before = own_ca_bundle()?;
-            let trust = |text: &str| write_private(&KeyDir::new(Path::new(PKI)).certificate("ca"), text.as_bytes());
-            trust(&ca_bundle)?;
-            restart_or_undo(&machine, || trust(&before)).await
+            write_ca_bundle(&ca_bundle)?;
+            restart_or_undo(&machine, || write_ca_bundle(&before)).await
         }
         Change::SignWith(ca) => {
             sign_with(&ca)?;
@@ -198,4 +197,8 @@ fn sign_with(ca: &Credentials) -> Result<()> {
         files.write(&name, &ca.issue(&old.subject, old.lifetime(), SystemClock.now())?)?;
     }
     Ok(())
+}
+
+fn write_ca_bundle(pem: &str) -> Result<()> {
+    write_private(&KeyDir::new(Path::new(PKI)).certificate("ca"), pem.as_bytes())
 }

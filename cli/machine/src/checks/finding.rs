@@ -42,5 +42,8 @@ impl Finding {
 /// What a program prints. `None` if it fails or is not installed.
 pub async fn output_of(program: &str, arguments: &[&str]) -> Option<String> {
     let output = tokio::process::Command::new(program).args(arguments).kill_on_drop(true).output().await.ok()?;
-    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    if !output.status.success() {
+        return None;
+    }
+    Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

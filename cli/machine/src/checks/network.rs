@@ -93,9 +93,13 @@ pub async fn own_address(machine: &Machine, settings: &Chosen) -> Finding {
     if !address::is_own(address) {
         return Finding::failure(CHECK, format!("this machine no longer has {address}; run `trireme configure --address IP`"));
     }
-    let ranges = Ranges::of(&settings.master).ok().filter(|_| machine.role.has_master());
+    let ranges = if machine.role.has_master() { Ranges::from_settings(&settings.master).ok() } else { None };
     let network = MachineNetwork::read().await.ok();
-    match ranges.zip(network).and_then(|(ranges, network)| ranges.overlap(address, &network)) {
+    let overlap = match (ranges, network) {
+        (Some(ranges), Some(network)) => ranges.overlap(address, &network),
+        _ => None,
+    };
+    match overlap {
         Some(Overlap { is_fatal: true, message }) => {
             Finding::failure(CHECK, format!("{message}; give the machine another address"))
         }

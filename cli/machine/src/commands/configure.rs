@@ -160,7 +160,7 @@ impl ApiFlags {
 
     fn check_removed_names(&self, own: &Machine, settings: &Chosen) -> Result<()> {
         let names = CommonNames::of_this_master(&own.name)?;
-        let needed = [Some(Ranges::of(&settings.master)?.api_address()?), settings.shared_address()];
+        let needed = [Some(Ranges::from_settings(&settings.master)?.api_address()?), settings.shared_address()];
         for name in &self.removed_names {
             ensure!(!self.added_names.contains(name), "{name} is both added and removed; give only one of the two");
             ensure!(!needed.iter().flatten().any(|address| address.to_string() == *name), "the cluster itself uses {name}");
@@ -207,8 +207,10 @@ async fn change_this_machine(machine: &Machine, change: Reconfiguration, masters
     {
         bail!("all machines need the same {name}; run this with --cluster on a master");
     }
-    for address in masters.iter().filter(|_| !machine.role.is_voter()) {
-        ensure!(is_own_master(*address).await?, "no master of this cluster responds at {address}; check the address");
+    if !machine.role.is_voter() {
+        for address in masters {
+            ensure!(is_own_master(*address).await?, "no master of this cluster responds at {address}; check the address");
+        }
     }
     if !masters.is_empty() {
         client::save_contacts(masters)?;

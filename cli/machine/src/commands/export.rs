@@ -69,8 +69,7 @@ impl ExportArgs {
     }
 
     fn encryption_config(&self) -> Option<PathBuf> {
-        let of_master = || Chosen::of_this_machine().ok()?.text("encryption-provider-config").map(PathBuf::from);
-        self.encryption_provider_config.clone().or_else(of_master)
+        self.encryption_provider_config.clone().or_else(own_encryption_config)
     }
 }
 
@@ -175,4 +174,9 @@ async fn export_snapshot(file: &Path, encryption: Encryption, target: ExportTarg
     let exported = exported.await;
     remove(&work)?;
     exported?
+}
+
+/// The encryption configuration that the master on this machine uses.
+fn own_encryption_config() -> Option<PathBuf> {
+    Chosen::of_this_machine().ok()?.text("encryption-provider-config").map(PathBuf::from)
 }

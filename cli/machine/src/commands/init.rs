@@ -79,7 +79,7 @@ impl ApiAddressArgs {
     }
 
     pub(super) fn common_names(&self, chosen: &Chosen) -> Result<CommonNames> {
-        let of_service = Ranges::of(&chosen.master)?.api_address()?;
+        let of_service = Ranges::from_settings(&chosen.master)?.api_address()?;
         let addresses = [Ipv4Addr::LOCALHOST.into(), of_service].into_iter().chain(chosen.shared_address()).collect();
         let mut names = CommonNames { addresses, dns_names: Vec::new(), lifetime: self.lifetime.lifetime().unwrap_or_default() };
         for name in &self.api_names {

@@ -48,6 +48,8 @@ pub struct JoinArgs {
     pub role: Option<Role>,
 }
 
+/// Runs `trireme join`. Verifies the master against the token, chooses the machine's role, checks the network, and installs the
+/// services. On a machine where an earlier join was interrupted, it resumes that join.
 pub async fn run(args: JoinArgs, names: &SettingNames, interrupt: CancellationToken) -> Result<()> {
     let token: Token = args.token.parse()?;
     let found = Description::load_unless_importing()?;
@@ -63,7 +65,7 @@ pub async fn run(args: JoinArgs, names: &SettingNames, interrupt: CancellationTo
         Some(found) => args.machine.resume(found, args.role, &chosen).await?,
         None => describe_new(&args, role, &master, &chosen).await?,
     };
-    let masters = MastersClient::of(&master);
+    let masters = MastersClient::for_master(&master);
     let has_started = role.services().iter().any(|service| service.has_settings());
     if !description.is_finished && !has_started {
         preflight::check(&masters, &enrollment::application(&description, &args.token, &chosen).await?, &mut chosen).await?;
@@ -125,8 +127,11 @@ async fn connect_and_verify(name: &str, token: &Token, found: Option<&Descriptio
     let pinned = token.pinned(&greeting.ca_bundle);
     let pinned = pinned
         .with_context(|| format!("{name} has a CA that does not match the token; check the address, or get a new token"))?;
-    let own = own_ca_bundle().ok().filter(|_| found.is_some());
-    ensure!(own.is_none_or(|own| token.pinned(&own).is_some()), "this machine is in another cluster; run `trireme reset` first");
+    if found.is_some()
+        && let Ok(own) = own_ca_bundle()
+    {
+        ensure!(token.pinned(&own).is_some(), "this machine is in another cluster; run `trireme reset` first");
+    }
     checks::clock_offset(greeting.now, address)?;
     let master = client::master(address, &pinned.to_pem())?;
     let greeting = master.get(GREETING).await?;

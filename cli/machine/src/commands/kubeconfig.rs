@@ -53,7 +53,9 @@ pub fn run(args: &KubeconfigArgs) -> Result<()> {
     let access = if installed::is_meant(&args.dir) { of_this_machine()? } else { of_local_cluster(&args.dir)? };
     let context = args.context.clone().unwrap_or_else(|| format!("trireme-{}", access.id));
     let server = args.server.as_ref().map(|url| url.as_str().trim_end_matches('/').to_owned());
-    if let Some(url) = args.server.as_ref().filter(|_| installed::is_meant(&args.dir)) {
+    if let Some(url) = &args.server
+        && installed::is_meant(&args.dir)
+    {
         warn_unless_certified(url)?;
     }
     if !args.merge {

@@ -126,6 +126,8 @@ async fn remove_local(args: &RemoveArgs) -> Result<()> {
     Ok(())
 }
 
+/// Drains the machine's node, removes its Raft member, tells it to stop its services, and then makes the cluster forget it. A
+/// machine that does not respond is removed all the same, and the user is told what may still run there.
 async fn remove_machine(args: &RemoveArgs) -> Result<()> {
     let name = &args.name;
     let cluster = Cluster::connect()?;
@@ -150,7 +152,7 @@ async fn remove_machine(args: &RemoveArgs) -> Result<()> {
         let deadline = Instant::now() + STOP_TIMEOUT;
         while !is_stopped && Instant::now() < deadline {
             sleep(POLL_INTERVAL).await;
-            is_stopped = !machine.answers().await;
+            is_stopped = !machine.is_reachable().await;
         }
     }
     cluster.forget(name).await?;

@@ -79,6 +79,9 @@ impl RecoverArgs {
     }
 }
 
+/// Runs `trireme recover`. The new data is prepared beside the old data and recorded on disk before any master stops, so a
+/// recovery that is interrupted later is finished by the next run. Then this master starts as the only member of a cluster with a
+/// new ID, which the other machines rejoin.
 pub async fn run(args: RecoverArgs) -> Result<()> {
     let mut description = Description::load_existing()?;
     installed::admin_paths()?;
@@ -143,7 +146,9 @@ async fn prepare_new_data(args: &RecoverArgs, machine: &Machine, data: &Path) ->
         (Some(given), _) => {
             let file = args.sources()?.fetch(given, &data.join(DOWNLOAD_FILE)).await?;
             let snapshot = check_snapshot(&file, &old_id)?;
-            if let Some(name) = with_quorum.filter(|_| !args.yes) {
+            if let Some(name) = with_quorum
+                && !args.yes
+            {
                 ensure!(has_terminal(), "{name} has a quorum, so the cluster runs; to replace all its objects, add --yes");
                 confirm(&format!("The cluster runs. This replaces all its objects. {}", missing_from(&snapshot)))?;
             }

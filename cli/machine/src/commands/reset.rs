@@ -232,7 +232,9 @@ pub(super) async fn remove_everything(description: &Description, snapshots: Snap
     }
     paths.extend([lock::DIR, binary::NEXT, binary::PREVIOUS, binary::EXAMINED, PKI, KUBECONFIG, MASTERS].map(PathBuf::from));
     paths.extend([address::INTERFACE_FILE, environment::FILE, CONTACTS_FILE, NODE_DEFAULTS].map(PathBuf::from));
-    paths.extend(description.has_copied_binary.then(|| binary::INSTALLED.into()));
+    if description.has_copied_binary {
+        paths.push(binary::INSTALLED.into());
+    }
     paths.push(DESCRIPTION.into());
     for path in paths {
         remove(partial(&path))?;

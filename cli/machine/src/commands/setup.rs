@@ -125,7 +125,7 @@ fn check_same_settings(found: &Description, chosen: &Chosen) -> Result<()> {
     Ok(())
 }
 
-/// `trireme master` and `trireme node` read such variables, but the services do not get those of the shell.
+/// `trireme master` and `trireme node` read such variables, but the services do not inherit the shell's environment.
 fn warn_about_variables(names: &SettingNames) {
     let all: BTreeSet<&String> = names.master.iter().chain(&names.node).collect();
     for name in all {
@@ -228,9 +228,11 @@ pub fn create_files(description: &Description) -> Result<()> {
 
 fn keep_proxies() -> Result<()> {
     let proxies = environment::proxies_of_shell();
-    if let Err(error) = proxies.iter().try_for_each(|(name, value)| environment::check_proxy(name, value)) {
-        say!("Warning: the services get no proxy: {error}. `trireme configure --env` sets one.");
-        return Ok(());
+    for (name, value) in &proxies {
+        if let Err(error) = environment::check_proxy(name, value) {
+            say!("Warning: the services get no proxy: {error}. `trireme configure --env` sets one.");
+            return Ok(());
+        }
     }
     if !proxies.is_empty() {
         say!("The services use the HTTP proxy of this shell, for example to pull images. `trireme configure --env` changes it.");

@@ -65,7 +65,7 @@ pub async fn run(args: SupportBundleArgs) -> Result<()> {
     let mut files = if installed::is_meant(&args.dir) { of_machines().await? } else { of_local_cluster(&args.dir)? };
     let dir = args.dir.data_dir.as_ref().map(|dir| format!("--data-dir={}", dir.display()));
     for words in COMMANDS {
-        let dir = dir.as_deref().filter(|_| words != ["version"]);
+        let dir = if words == ["version"] { None } else { dir.as_deref() };
         let printed = binary::run(binary::OWN, &words.iter().copied().chain(dir).collect::<Vec<_>>()).await;
         files.insert(format!("{}.txt", words.join("-")), or_reason(printed));
     }

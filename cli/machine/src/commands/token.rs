@@ -88,16 +88,19 @@ pub async fn run(args: &TokenArgs) -> Result<()> {
 
 async fn list(output: OutputFormat) -> Result<()> {
     let records = Cluster::connect()?.tokens().await?;
-    let admits = |record: &TokenRecord| if record.role.has_master() { "masters and nodes" } else { "nodes" };
     if output == OutputFormat::Json {
-        let describe = |record: &TokenRecord| json!({ "id": record.id(), "admits": admits(record), "created_at": record.created_at, "expires_at": record.expires_at });
-        say!("{}", serde_json::to_string_pretty(&records.iter().map(describe).collect::<Vec<_>>())?);
+        say!("{}", serde_json::to_string_pretty(&records.iter().map(token_json).collect::<Vec<_>>())?);
         return Ok(());
     }
     let mut table = Table::new();
     table.load_style(presets::NOTHING).set_header(["ID", "ADMITS", "CREATED", "EXPIRES"]);
     for record in &records {
-        table.add_row([record.id(), admits(record), &format!("{:.0}", record.created_at), &record.expires_at.to_string()]);
+        table.add_row([
+            record.id(),
+            admitted_roles(record),
+            &format!("{:.0}", record.created_at),
+            &record.expires_at.to_string(),
+        ]);
     }
     say!("{}", table.trim_fmt());
     Ok(())
@@ -159,7 +162,7 @@ pub(super) async fn issue(role: Role, lifetime: SignedDuration) -> Result<Token>
 fn generate(role: Role, lifetime: SignedDuration) -> Result<(Token, TokenRecord)> {
     let now = SystemClock.now();
     let token = Token::generate(&own_ca_bundle()?, role, now + lifetime)?;
-    let record = TokenRecord::of(&token, now);
+    let record = TokenRecord::for_token(&token, now);
     Ok((token, record))
 }
 
@@ -170,4 +173,17 @@ fn advice(token: &Token) -> String {
 
 fn line(token: &Token) -> Result<String> {
     Ok(format!("trireme join {} --token {token} --zone {ZONE_PLACEHOLDER}", Description::load_existing()?.machine.address))
+}
+
+fn admitted_roles(record: &TokenRecord) -> &'static str {
+    if record.role.has_master() { "masters and nodes" } else { "nodes" }
+}
+
+fn token_json(record: &TokenRecord) -> serde_json::Value {
+    json!({
+        "id": record.id(),
+        "admits": admitted_roles(record),
+        "created_at": record.created_at,
+        "expires_at": record.expires_at,
+    })
 }

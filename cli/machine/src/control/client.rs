@@ -90,7 +90,7 @@ impl MachineClient {
         Ok(status)
     }
 
-    pub async fn answers(&self) -> bool {
+    pub async fn is_reachable(&self) -> bool {
         self.ask_any(|server| async move { self.status_of(&server).await }).await.is_ok()
     }
 

@@ -37,7 +37,7 @@ pub struct Status {
     /// The digests of the keys of the CAs that it trusts.
     #[serde(rename = "authorities")]
     pub ca_bundle: Vec<String>,
-    /// That of the first one in the machine's `ca.crt`, with which a master signs.
+    /// The key digest of the first CA in the machine's `ca.crt`. A master signs with that CA.
     pub signer: String,
 }
 

@@ -74,6 +74,9 @@ pub(super) async fn read_application(server: &JoinServer, body: Body) -> Result<
     Ok(application)
 }
 
+/// Admits a machine that applies to join. A name that is taken is refused, unless the machine proves that it owns the name with
+/// the secret in its record or with a certificate. A new master also gets the CA's key. A machine with another binary than this
+/// master's is marked to receive this binary later.
 pub(super) async fn enter(State(server): Shared, Extension(caller): Caller, body: Body) -> HandlerResult {
     let Application { machine, secret, second_address, binary, .. } = read_application(&server, body).await?;
     let store = server.consensus.as_ref();
@@ -175,7 +178,7 @@ async fn admit(server: &JoinServer, registration: &Registration, known: Option<R
         cluster_id: server.cluster_id.clone(),
         masters,
         shared_address: of_cluster.shared_address(),
-        ranges: Ranges::of(&of_cluster.master)?,
+        ranges: Ranges::from_settings(&of_cluster.master)?,
         settings,
         node,
         peer,
@@ -213,12 +216,12 @@ async fn check_address_is_free(server: &JoinServer, machine: &Machine) -> Result
     let mut holders = Vec::new();
     for other in records.iter().map(|record| &record.machine).filter(|other| other.name != *name && other.address == *address) {
         let client = MachineClient::new(other.clone(), Arc::new(JoinServer::admin_tls()?));
-        if !has_joined || client.answers().await {
+        if !has_joined || client.is_reachable().await {
             holders.push(other.name.clone());
         }
     }
-    let without_record = |master: &Master| records.iter().all(|record| record.machine.name != master.name);
-    let masters = server.masters().await.into_iter().filter(without_record);
+    let masters =
+        server.masters().await.into_iter().filter(|master| records.iter().all(|record| record.machine.name != master.name));
     holders.extend(masters.filter(|master| master.name != *name && master.address == *address).map(|master| master.name));
     let Some(other) = holders.first() else { return Ok(()) };
     let remedy = format!("choose another with --address, or run `trireme node remove {other}` on a master");

@@ -33,7 +33,7 @@ pub(super) async fn preflight(State(server): Shared, Extension(caller): Extensio
         own: server.own.clone(),
         masters: server.masters().await,
         seen_as: caller.ip().to_canonical(),
-        ranges: Ranges::of(&of_cluster.master)?,
+        ranges: Ranges::from_settings(&of_cluster.master)?,
         settings: of_cluster.for_role(machine.role),
         has_nodes: records::all(server.consensus.as_ref()).await?.iter().any(|record| record.machine.role.has_node()),
     })

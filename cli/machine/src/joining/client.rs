@@ -69,7 +69,7 @@ pub struct MastersClient {
 }
 
 impl MastersClient {
-    pub fn of(master: &Server) -> Self {
+    pub fn for_master(master: &Server) -> Self {
         Self { addresses: vec![master.address], tls: master.tls.clone() }
     }
 

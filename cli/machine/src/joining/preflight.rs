@@ -25,6 +25,9 @@ use crate::{
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Checks the settings and the network before the machine joins. It listens on the ports of its role while a master tries to
+/// connect to them, so a port without a waiting connection is blocked.
+///
 /// Switches on the tunnel in `chosen` if the machine is only a node, and the masters cannot reach it.
 pub async fn check(masters: &MastersClient, application: &Application, chosen: &mut Chosen) -> Result<()> {
     let machine = &application.machine;

@@ -25,7 +25,7 @@ pub struct TokenRecord {
 }
 
 impl TokenRecord {
-    pub fn of(token: &Token, now: Timestamp) -> Self {
+    pub fn for_token(token: &Token, now: Timestamp) -> Self {
         Self {
             digest: token.digest(),
             role: token.role,
@@ -106,7 +106,7 @@ mod tests {
 
     async fn issue(store: &dyn Store, ca: &Credentials, now: i64) -> Token {
         let token = Token::generate(&ca.certificate, Role::Node, at(now + 60)).unwrap();
-        add(store, &TokenRecord::of(&token, at(now))).await.unwrap();
+        add(store, &TokenRecord::for_token(&token, at(now))).await.unwrap();
         token
     }
 
@@ -131,7 +131,7 @@ mod tests {
 
         revoke(&store, &token.digest()).await.unwrap();
         assert!(!is_accepted(&text, &own, 0).await);
-        assert_eq!(valid(&store, &own, at(0)).await.unwrap(), [TokenRecord::of(&other, at(0))]);
+        assert_eq!(valid(&store, &own, at(0)).await.unwrap(), [TokenRecord::for_token(&other, at(0))]);
         issue(&store, &own, 60).await;
         assert_eq!(stored::list::<TokenRecord>(&store, PREFIX).await.unwrap().len(), 1, "the expired record is gone");
     }

@@ -1,7 +1,7 @@
 //! Makes the changes that a machine has missed, when it responds again.
 //!
-//! Every master tries this, because the leader may be the one with the old binary. The lock for changes of machines keeps them from
-//! working at the same time, and from disturbing a command.
+//! Every master tries this, because the leader may be the one with the old binary. The lock for changes of machines keeps them
+//! from working at the same time, and from disturbing a command.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -45,13 +45,18 @@ pub async fn run(consensus: &Consensus) {
     }
 }
 
+/// Applies the changes that machines have missed, one machine at a time and under the cluster's lock. Machines that do not
+/// respond are skipped. A failure is recorded with the pending change, unless the machine has gone away during the attempt.
 async fn catch_up_all(consensus: &Consensus, waiting: &BTreeMap<String, Pending>) -> Result<()> {
     let cluster = Cluster::connect()?;
     let machines = cluster.machines().await?;
     for client in &machines {
         let name = &client.machine.name;
         // A master cannot watch its own restart.
-        let Some(pending) = waiting.get(name).filter(|_| *name != cluster.own.name) else { continue };
+        if *name == cluster.own.name {
+            continue;
+        }
+        let Some(pending) = waiting.get(name) else { continue };
         if client.statuses().await.is_err() {
             continue;
         }
@@ -64,7 +69,7 @@ async fn catch_up_all(consensus: &Consensus, waiting: &BTreeMap<String, Pending>
             let failure = match catch_up(&machines, client, pending).await {
                 Ok(()) => None,
                 // It is off again, so the attempt does not count.
-                Err(error) if !client.answers().await => return Err(error),
+                Err(error) if !client.is_reachable().await => return Err(error),
                 Err(error) => Some(format!("{error:#}")),
             };
             match &failure {
@@ -82,8 +87,8 @@ fn has_masters_binary(client: &MachineClient) -> bool {
     client.pending.as_ref().is_none_or(|pending| !pending.binary)
 }
 
-/// A member of the Raft group restarts only while all others respond. A binary is passed on only if the masters agree on it, which
-/// they do not after an upgrade that was interrupted.
+/// A member of the Raft group restarts only while all others respond. A binary is passed on only if the masters agree on it,
+/// which they do not after an upgrade that was interrupted.
 async fn may_change(cluster: &Cluster, machines: &[MachineClient], client: &MachineClient, pending: &Pending) -> bool {
     let voters: Vec<&MachineClient> = machines.iter().filter(|other| other.machine.role.is_voter()).collect();
     let requests: Vec<_> = voters.iter().map(|voter| voter.statuses()).collect();

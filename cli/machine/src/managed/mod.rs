@@ -1,8 +1,8 @@
 //! What the master, the tie-breaker and the node of a machine that has joined do for that machine, while they run.
 //!
-//! They follow a new address ([`follow_address`], `moves.rs`), keep the machine's record current ([`registration`]), and return to a
-//! cluster that was recovered. Masters also make the changes that other machines have missed (`catch_up.rs`). None of them changes
-//! this machine itself: that is left to the process in [`crate::changes::switch`].
+//! They follow a new address ([`follow_address`], `moves.rs`), keep the machine's record current ([`registration`]), and return
+//! to a cluster that was recovered. Masters also make the changes that other machines have missed (`catch_up.rs`). None of them
+//! changes this machine itself: that is left to the process in [`crate::changes::switch`].
 
 mod catch_up;
 mod moves;
@@ -59,7 +59,9 @@ pub async fn follow_address(address: IpAddr) {
     let mut seen_before = None;
     loop {
         let successor = address::successor(address).await;
-        if let Some(new) = successor.filter(|_| successor == seen_before) {
+        if let Some(new) = successor
+            && successor == seen_before
+        {
             info!(from = %address, to = %new, "this machine has a new address");
             let change = Change::Reconfigure(Reconfiguration { address: Some(new), ..Reconfiguration::default() });
             if let Err(error) = switch::start_unless_busy(&change).await {

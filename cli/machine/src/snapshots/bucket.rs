@@ -68,9 +68,8 @@ impl Bucket {
     fn credentials(&self) -> Result<Credentials> {
         let Some(path) = &self.credentials_file else {
             // A command does not have the variables of the services.
-            let of_services = || parse_credentials(&trireme_text::read_file(Path::new(environment::FILE)).ok()?);
             return Credentials::from_env()
-                .or_else(of_services)
+                .or_else(credentials_of_services)
                 .context("the bucket needs keys; specify their file with --snapshot-s3-credentials");
         };
         let text = trireme_text::read_file(path).with_context(|| format!("cannot read {}", path.display()))?;
@@ -147,7 +146,10 @@ impl Bucket {
 fn own_name(encoded_key: &str, prefix: &str) -> Option<String> {
     let key = encoded_key.replace("%2F", "/");
     let is_direct = key.matches('/').count() == prefix.matches('/').count();
-    key.rsplit('/').next().filter(|_| is_direct).map(str::to_owned)
+    if !is_direct {
+        return None;
+    }
+    key.rsplit('/').next().map(str::to_owned)
 }
 
 /// Takes the profile `default` of a file as AWS' tools write it, or the lines before the first profile.
@@ -168,6 +170,11 @@ fn parse_credentials(text: &str) -> Option<Credentials> {
         Some(token) => Credentials::new_with_token(key, secret, token),
         None => Credentials::new(key, secret),
     })
+}
+
+/// The credentials in the environment file of this machine's services.
+fn credentials_of_services() -> Option<Credentials> {
+    parse_credentials(&trireme_text::read_file(Path::new(environment::FILE)).ok()?)
 }
 
 #[cfg(test)]

@@ -48,7 +48,10 @@ pub async fn save_from_cluster(occasion: Occasion, etcd: &EtcdClient) -> Result<
 /// `newest` stays even if the clock has gone back.
 fn delete_old(occasion: Occasion, newest: &Path) -> Result<()> {
     let earlier = deletable().into_iter().filter(|saved| saved.occasion == occasion).map(|saved| path_of(&saved));
-    earlier.filter(|file| file != newest).rev().skip(KEPT - 1).try_for_each(remove)
+    for file in earlier.filter(|file| file != newest).rev().skip(KEPT - 1) {
+        remove(file)?;
+    }
+    Ok(())
 }
 
 /// The snapshots of this cluster in the default directory. Final snapshots and files that the user has named are not among them.

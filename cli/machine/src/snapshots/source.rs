@@ -19,7 +19,7 @@ use crate::{
 /// In place of a file: the newest scheduled snapshot.
 const LATEST: &str = "latest";
 
-/// The places in which this master's cluster has snapshots.
+/// The locations in which this master's cluster has snapshots.
 pub struct Sources {
     /// The setting `snapshot-to`.
     scheduled: Option<String>,
@@ -41,12 +41,12 @@ impl Sources {
     /// Oldest first, each with its path or URL.
     pub async fn list(&self) -> Result<Vec<(Saved, String)>> {
         let cluster_id = settings::own_cluster_id()?;
-        let scheduled = self.scheduled.as_deref().map(|place| place.trim_end_matches('/'));
+        let scheduled = self.scheduled.as_deref().map(|directory| directory.trim_end_matches('/'));
         let mut found = Vec::new();
-        for place in scheduled.filter(|place| *place != SNAPSHOT_DIR).into_iter().chain([SNAPSHOT_DIR]) {
-            let s3 = if place.starts_with(S3_SCHEME) { self.s3.clone() } else { S3Settings::default() };
-            for saved in Saved::among(SnapshotLocation::parse(place, s3)?.list().await?) {
-                let location = format!("{place}/{}", saved.name);
+        for directory in scheduled.filter(|directory| *directory != SNAPSHOT_DIR).into_iter().chain([SNAPSHOT_DIR]) {
+            let s3 = if directory.starts_with(S3_SCHEME) { self.s3.clone() } else { S3Settings::default() };
+            for saved in Saved::among(SnapshotLocation::parse(directory, s3)?.list().await?) {
+                let location = format!("{directory}/{}", saved.name);
                 found.push((saved, location));
             }
         }

@@ -54,7 +54,7 @@ pub async fn plan(args: &ImportArgs, setting_names: &SettingNames) -> Result<Pla
     let serving = serving_certificate(server).await?;
     let keys = ImportedKeys::read(args.pki_dir.as_deref(), &old, &serving, SystemClock.now())?;
     let chosen = choose_settings(given, old.translate(&setting_names.master), &keys)?;
-    let api_address = Ranges::of(&chosen.master)?.api_address()?;
+    let api_address = Ranges::from_settings(&chosen.master)?.api_address()?;
     if let Some(current) = old.service_address.filter(|current| *current != api_address) {
         bail!("the Service kubernetes has {current}, which is not the first address of service-cidr; correct that with --set");
     }
@@ -120,7 +120,8 @@ async fn describe_machine(args: &ImportArgs, old: &ControlPlane, server: SocketA
     machine_args.describe(Role::Master, || known_address.map_or_else(|| address::choose_for_first_machine(&network), Ok))
 }
 
-/// Clients go on using the names in the old certificate. Those of single machines are not for all masters.
+/// Adds the names in the old certificate, because clients keep using them. Names of individual machines are not given to all
+/// masters.
 fn add_old_names(names: &mut CommonNames, serving: &Certificate, old: &ControlPlane, machine: &Machine) {
     let addresses = serving.subject.addresses.iter().map(IpAddr::to_string);
     for name in addresses.chain(serving.subject.dns_names.iter().cloned()) {
