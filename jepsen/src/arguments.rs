@@ -4,17 +4,29 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 
-pub fn parse_time(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("`{text}` is not a duration; use `90s`, `30m` or `8h`");
-    let unit = text.chars().next_back().ok_or_else(wrong)?;
-    let seconds = match unit {
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("`{text}` is not a duration; use `90s`, `30m` or `8h`")]
+pub struct InvalidDuration {
+    pub text: String,
+}
+
+/// Parses a positive number of seconds, minutes or hours, such as `90s`.
+pub fn parse_time(text: &str) -> Result<Duration, InvalidDuration> {
+    match parse_seconds(text) {
+        Some(seconds) if seconds > 0 => Ok(Duration::from_secs(seconds)),
+        _ => Err(InvalidDuration { text: text.to_owned() }),
+    }
+}
+
+fn parse_seconds(text: &str) -> Option<u64> {
+    let unit_seconds = match text.chars().next_back()? {
         's' => 1,
         'm' => 60,
         'h' => 3600,
-        _ => return Err(wrong()),
+        _ => return None,
     };
-    let count: u64 = text[..text.len() - 1].parse().map_err(|_| wrong())?;
-    count.checked_mul(seconds).filter(|seconds| *seconds > 0).map(Duration::from_secs).ok_or_else(wrong)
+    let count: u64 = text[..text.len() - 1].parse().ok()?;
+    count.checked_mul(unit_seconds)
 }
 
 /// The name of a value on the command line.

@@ -26,7 +26,7 @@ const READ_INTERVAL: Duration = Duration::from_secs(100);
 pub struct Changes {
     access: Access,
     history: HistoryWriter,
-    /// The newest revision that has been read, and the number of the next member to ask. The members take turns.
+    /// The newest revision that has been read, and the number of the next member to ask. The members are asked round robin.
     state: Mutex<(Revision, usize)>,
 }
 
@@ -34,7 +34,7 @@ pub struct Changes {
 /// last one. etcd's progress notifications are no help, because they may come before the events that they cover:
 /// <https://github.com/etcd-io/etcd/issues/15220>.
 fn all_changes_from(from: Revision) -> WatchOptions {
-    WatchOptions { start: from, asks_progress: false, ..WatchOptions::of("everything", Keys::between("\0", "\0")) }
+    WatchOptions { start: from, asks_progress: false, ..WatchOptions::new("everything", Keys::between("\0", "\0")) }
 }
 
 async fn newest_revision(access: &Access, first: usize) -> Result<Revision> {
@@ -72,7 +72,9 @@ impl Changes {
         if newest > known {
             let changes = read_changes(&self.access, member, all_changes_from(known + 1), newest).await?;
             check_none_is_missing(known, changes.first().map(Event::revision))?;
-            changes.into_iter().for_each(|event| self.history.write(Record::Change(event)));
+            for event in changes {
+                self.history.write(Record::Change(event));
+            }
         }
         *state = (newest, member + 1);
         i64::try_from(newest).context("revisions are small")

@@ -156,12 +156,11 @@ impl Cli {
     /// # Errors
     /// When the command fails. Findings are no error; they give the exit code 1.
     pub fn run(self) -> Result<ExitCode> {
-        let runtime = || Runtime::new().context("cannot start the async runtime");
         match self.command {
-            Commands::Run(args) => runtime()?.block_on(async { args.run(interrupt_on_signals()?).await }),
+            Commands::Run(args) => start_runtime()?.block_on(async { args.run(interrupt_on_signals()?).await }),
             Commands::Simulate(args) => simulate::run(&args),
             Commands::Check(args) => check(&args),
-            Commands::Relay(args) => runtime()?.block_on(relay::run(args)).map(|()| ExitCode::SUCCESS),
+            Commands::Relay(args) => start_runtime()?.block_on(relay::run(args)).map(|()| ExitCode::SUCCESS),
         }
     }
 }
@@ -219,8 +218,12 @@ impl RunArgs {
         let mut pools = Vec::new();
         if self.store == Store::Trireme {
             pools.push(Pool::Pods);
-            pools.extend(workloads.contains(&Workload::Zones).then_some(Pool::Zones));
-            pools.extend(workloads.contains(&Workload::Volumes).then_some(Pool::Volumes));
+            if workloads.contains(&Workload::Zones) {
+                pools.push(Pool::Zones);
+            }
+            if workloads.contains(&Workload::Volumes) {
+                pools.push(Pool::Volumes);
+            }
             if has_fail_points(&software)? {
                 // With simulated power cuts, a member keeps unsynced data in memory. A full disk would lose this data, too, so
                 // the state engine cannot have both faults.
@@ -334,7 +337,9 @@ fn publish(report: &Report, path: &Path) -> Result<ExitCode> {
     for finding in report.first_findings() {
         eprintln!("{}: {}", finding.checker, finding.what);
     }
-    report.notes().iter().for_each(|note| eprintln!("{note}"));
+    for note in report.notes() {
+        eprintln!("{note}");
+    }
     std::fs::write(path, report::render(report)).with_context(|| format!("cannot write {}", path.display()))?;
     println!("{}\nReport: {}", report.summary_line(), path.display());
     Ok(if report.has_findings() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
@@ -364,6 +369,10 @@ fn check(args: &CheckArgs) -> Result<ExitCode> {
     publish(&report, &path)
 }
 
+fn start_runtime() -> Result<Runtime> {
+    Runtime::new().context("cannot start the async runtime")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -384,7 +393,7 @@ mod tests {
     fn times_have_a_unit() {
         assert_eq!(parse_time("90m"), Ok(Duration::from_secs(5400)));
         for wrong in ["", "90", "m", "0s", "-1s", "1d", "99999999999999999999h"] {
-            assert!(parse_time(wrong).is_err(), "{wrong}");
+            assert_eq!(parse_time(wrong).unwrap_err().text, wrong);
         }
     }
 }

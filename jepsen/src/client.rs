@@ -98,11 +98,10 @@ impl Client {
 
     /// Puts all pairs in one transaction; returns its revision.
     pub async fn put_all(&self, pairs: Vec<(String, String)>) -> Response<i64> {
-        let put = |(key, value): (String, String)| {
-            let put = PutRequest { key: key.into(), value: value.into(), ..PutRequest::default() };
-            RequestOp { request: Some(Request::RequestPut(put)) }
+        let request = TxnRequest {
+            success: pairs.into_iter().map(|(key, value)| put_operation(key, value)).collect(),
+            ..TxnRequest::default()
         };
-        let request = TxnRequest { success: pairs.into_iter().map(put).collect(), ..TxnRequest::default() };
         revision(self.transact(request).await?.header)
     }
 
@@ -227,4 +226,9 @@ fn end_of(prefix: &str) -> Vec<u8> {
         *last += 1;
     }
     end
+}
+
+fn put_operation(key: String, value: String) -> RequestOp {
+    let put = PutRequest { key: key.into(), value: value.into(), ..PutRequest::default() };
+    RequestOp { request: Some(Request::RequestPut(put)) }
 }

@@ -130,6 +130,9 @@ fn copy_logs(cluster: &Cluster, history: &Path) {
 }
 
 /// Runs one round. Returns the findings that the history does not show. The checkers find the others.
+///
+/// The workloads run while the faults are injected. Then the cluster is healed, the workloads stop, and the members' states are
+/// compared. The round's data is cleaned up only if there are no findings, so that a failure can be examined.
 async fn round(
     config: &RunConfig,
     cluster: &Arc<Cluster>,
@@ -170,7 +173,7 @@ async fn round(
         cluster: cluster.clone(),
         changes: changes.clone(),
         history: history.clone(),
-        turns: Arc::default(),
+        fault_lock: Arc::default(),
         findings: Arc::default(),
     };
     changes.read_during(inject_faults(&context, steps, config.round)).await;
@@ -267,8 +270,8 @@ async fn wait_for_workloads(clients: &mut JoinSet<(Workload, Result<()>)>) -> Ve
     }
 }
 
-/// Records all changes until now, and the state of every master at the same revision. The leader compares that of a
-/// tie-breaker with its own.
+/// Records all changes until now, and the state of every master at the same revision. The leader compares a tie-breaker's
+/// state with its own.
 async fn compare_members(cluster: &Cluster, changes: &Changes, history: &HistoryWriter) -> Result<()> {
     let revision = changes.read().await?;
     for (position, member) in cluster.members[cluster.masters()].iter().enumerate() {

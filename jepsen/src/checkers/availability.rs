@@ -16,8 +16,11 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
     let found = tolerable.filter_map(|fault| {
         let (began, lasted) = longest_gap(&acknowledged, fault.began_us, fault.ended_us)?;
         let seconds = lasted as f64 / 1e6;
-        let what = || format!("no write was acknowledged for {seconds:.1} s during `{}` of {:?}", fault.fault, fault.victims);
-        (lasted > MAX_GAP_US).then(|| Finding::at("availability", what(), began, vec![Record::Fault((*fault).clone())]))
+        if lasted <= MAX_GAP_US {
+            return None;
+        }
+        let what = format!("no write was acknowledged for {seconds:.1} s during `{}` of {:?}", fault.fault, fault.victims);
+        Some(Finding::at("availability", what, began, vec![Record::Fault((*fault).clone())]))
     });
     found.collect()
 }

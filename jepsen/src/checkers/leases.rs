@@ -51,6 +51,8 @@ fn latest_end(renewed_us: u64, transfers: &[&FaultPeriod]) -> u64 {
     end
 }
 
+/// Replays the operations on one leased key, and tracks the earliest and the latest time at which its lease may end. Returns a
+/// finding for the first response that shows the key gone too early, or present too late.
 fn check_lease(key: &str, operations: &[&Operation], fastest_clock_rate: f64, transfers: &[&FaultPeriod]) -> Option<Finding> {
     let shortest_ttl = micros(Duration::from_secs(LEASE_SECONDS).div_f64(fastest_clock_rate));
     // The lease cannot end before the first time, and must have ended by the second.

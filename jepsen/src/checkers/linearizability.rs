@@ -42,6 +42,10 @@ pub enum CheckResult {
 const STEPS_PER_CLOCK_READ: u64 = 4096;
 
 /// Checks the operations on one object. Stops after `limit`.
+///
+/// This is a depth-first search for an order of the calls that the model accepts. It applies a call that may take effect next,
+/// and backtracks when it meets the return of a call that it has not applied. A combination of applied calls and state is
+/// explored only once.
 pub fn check<M: Model>(operations: &[Interval<M::Call>], limit: Duration) -> CheckResult {
     let deadline = Instant::now() + limit;
     let mut events = Events::of(operations);
@@ -62,26 +66,23 @@ pub fn check<M: Model>(operations: &[Interval<M::Call>], limit: Duration) -> Che
         }
         match events.at(at) {
             Event::Call(operation) => {
-                let next = M::step(&state, &operations[operation].call).filter(|next| {
+                if let Some(next) = M::step(&state, &operations[operation].call) {
                     flip(&mut applied, operation);
-                    let is_new = seen.insert((applied.clone(), next.clone()));
-                    if !is_new {
-                        flip(&mut applied, operation);
+                    if seen.insert((applied.clone(), next.clone())) {
+                        order.push((operation, std::mem::replace(&mut state, next)));
+                        events.remove(operation);
+                        at = events.first();
+                        continue;
                     }
-                    is_new
-                });
-                if let Some(next) = next {
-                    order.push((operation, std::mem::replace(&mut state, next)));
-                    events.remove(operation);
-                    at = events.first();
-                } else {
-                    at = events.next(at);
+                    flip(&mut applied, operation);
                 }
+                at = events.next(at);
             }
             // This operation has ended without taking effect, so the search goes back and tries another order.
             Event::Return(operation) => {
                 if order.len() >= furthest {
-                    (furthest, stuck_at) = (order.len(), operation);
+                    furthest = order.len();
+                    stuck_at = operation;
                 }
                 let Some((undone, before)) = order.pop() else { return CheckResult::NotLinearizable { stuck_at } };
                 state = before;

@@ -32,6 +32,14 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
     let by_changes: [Checker; 6] =
         [watches::findings, objects::findings, object_watches::findings, pods::findings, zones::findings, volumes::findings];
     let is_complete = records.iter().any(|record| matches!(record, Record::State { .. }));
-    let checkers = by_responses.iter().chain(by_changes.iter().filter(|_| is_complete));
-    checkers.flat_map(|check| check(records)).collect()
+    let mut found = Vec::new();
+    for check in by_responses {
+        found.extend(check(records));
+    }
+    if is_complete {
+        for check in by_changes {
+            found.extend(check(records));
+        }
+    }
+    found
 }

@@ -40,7 +40,7 @@ pub fn changes_below<'a>(records: &'a [Record], prefix: &str) -> Vec<Change<'a>>
     let changes = records.iter().filter_map(|record| {
         let Record::Change(event) = record else { return None };
         let name = event.key.strip_prefix(prefix)?;
-        let object = (event.kind == EventKind::Put).then(|| serde_json::from_str(&event.now.value).ok()).flatten();
+        let object = if event.kind == EventKind::Put { serde_json::from_str(&event.now.value).ok() } else { None };
         Some(Change { event, name, object })
     });
     changes.collect()

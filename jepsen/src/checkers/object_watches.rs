@@ -6,7 +6,7 @@ use super::{finding::Finding, object_changes::changes};
 use crate::{
     history::{
         Record,
-        object_watches::{Event, Kind, Session, Watcher},
+        object_watches::{Event, Session, WatchEventKind, Watcher},
     },
     workloads::objects::VALUE,
 };
@@ -17,9 +17,9 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
     let mut happened: BTreeMap<u64, Event> = BTreeMap::new();
     for change in changes(records, "core/configmaps") {
         let kind = match (&change.object, change.event.now.version) {
-            (None, _) => Kind::Deleted,
-            (Some(_), 1) => Kind::Added,
-            (Some(_), _) => Kind::Modified,
+            (None, _) => WatchEventKind::Deleted,
+            (Some(_), 1) => WatchEventKind::Added,
+            (Some(_), _) => WatchEventKind::Modified,
         };
         // The event of a deletion contains the last state of the object.
         let object = change.object.clone().or_else(|| change.previous());
@@ -36,13 +36,13 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
 
 fn check_session(watcher: &Watcher, session: &Session, happened: &BTreeMap<u64, Event>) -> Option<Finding> {
     let through = session.events.last()?.revision;
-    let received = session.events.iter().filter(|event| event.kind != Kind::Bookmark);
+    let received = session.events.iter().filter(|event| event.kind != WatchEventKind::Bookmark);
     let expected = happened.range(session.from + 1..=through.max(session.from + 1)).map(|(_, event)| event);
     let expected = expected.filter(|event| event.revision <= through);
-    let place = || format!("{} at {}, after revision {}", watcher.name, session.member, session.from);
     let difference = first_difference(received, expected)?;
     let evidence = vec![Record::ObjectWatcher(Watcher { name: watcher.name.clone(), sessions: vec![session.clone()] })];
-    Some(Finding { evidence, ..Finding::new(CHECKER, format!("{}: {difference}", place())) })
+    let what = format!("{} at {}, after revision {}: {difference}", watcher.name, session.member, session.from);
+    Some(Finding { evidence, ..Finding::new(CHECKER, what) })
 }
 
 fn first_difference<'a>(
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
     use crate::checkers::object_changes::samples::{change, config_map, round};
 
-    fn event(kind: Kind, revision: u64, value: &str) -> Event {
+    fn event(kind: WatchEventKind, revision: u64, value: &str) -> Event {
         Event { kind, revision, name: "a".into(), value: Some(value.into()) }
     }
 
@@ -83,8 +83,8 @@ mod tests {
 
     #[test]
     fn skipped_repeated_and_reordered_events_are_found() {
-        let [modified, deleted] = [event(Kind::Modified, 5, "1"), event(Kind::Deleted, 7, "1")];
-        let bookmark = Event { kind: Kind::Bookmark, revision: 6, name: String::new(), value: None };
+        let [modified, deleted] = [event(WatchEventKind::Modified, 5, "1"), event(WatchEventKind::Deleted, 7, "1")];
+        let bookmark = Event { kind: WatchEventKind::Bookmark, revision: 6, name: String::new(), value: None };
         for good in [vec![], vec![modified.clone()], vec![modified.clone(), bookmark.clone(), deleted.clone()]] {
             assert_eq!(check(good), []);
         }
@@ -93,8 +93,8 @@ mod tests {
             vec![bookmark],
             vec![modified.clone(), modified.clone()],
             vec![deleted.clone(), modified.clone()],
-            vec![event(Kind::Added, 5, "1")],
-            vec![event(Kind::Modified, 5, "2")],
+            vec![event(WatchEventKind::Added, 5, "1")],
+            vec![event(WatchEventKind::Modified, 5, "2")],
         ] {
             assert_eq!(check(bad.clone()).len(), 1, "{bad:?}");
         }

@@ -100,8 +100,11 @@ fn contradiction(operation: &Operation, by_revision: &BTreeMap<u64, &Change<'_>>
     let happened = change
         .is_some_and(|change| value(change.object.as_ref()) == Some(&expected) && (change.event.now.version == 1) == creates);
     let found = change.map(|change| change.event);
-    let what = || format!("{}: {call:?} was acknowledged at revision {revision}, which contains {found:?}", operation.client);
-    (!happened).then(|| Finding::at(CHECKER, what(), operation.ended_us, evidence()))
+    if happened {
+        return None;
+    }
+    let what = format!("{}: {call:?} was acknowledged at revision {revision}, which contains {found:?}", operation.client);
+    Some(Finding::at(CHECKER, what, operation.ended_us, evidence()))
 }
 
 /// Finds objects with generated names that come from the same call.
@@ -122,12 +125,17 @@ fn created_twice(changes: &[Change<'_>]) -> Vec<Finding> {
 fn lost_increment(change: &Change<'_>) -> Option<Finding> {
     let name = change.name;
     let revision = change.revision();
-    let number = |object: &Value| value(Some(object)).and_then(|value| value.parse::<u64>().ok());
-    let before = number(&change.previous()?)?;
-    let after = number(change.object.as_ref()?)?;
-    let what = || format!("{name} went from {before} to {after} at revision {revision}: an increment was lost");
-    (name.starts_with(COUNTER_PREFIX) && after != before + 1)
-        .then(|| Finding { evidence: vec![Record::Change(change.event.clone())], ..Finding::new(CHECKER, what()) })
+    let before = counter_value(&change.previous()?)?;
+    let after = counter_value(change.object.as_ref()?)?;
+    if !name.starts_with(COUNTER_PREFIX) || after == before + 1 {
+        return None;
+    }
+    let what = format!("{name} went from {before} to {after} at revision {revision}: an increment was lost");
+    Some(Finding { evidence: vec![Record::Change(change.event.clone())], ..Finding::new(CHECKER, what) })
+}
+
+fn counter_value(object: &Value) -> Option<u64> {
+    value(Some(object))?.parse().ok()
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ pub fn violations(run: &str, history: &[Write], stored: &KeyValues) -> Vec<Strin
     let mut explained = BTreeSet::new();
     let mut newest: BTreeMap<usize, (i64, u64)> = BTreeMap::new();
     for write in history {
-        let keys = PairKeys::of(run, write.writer, write.number);
+        let keys = PairKeys::new(run, write.writer, write.number);
         let halves = [&keys.left, &keys.right].map(|key| {
             explained.insert(key.clone());
             stored.get(key)
@@ -52,7 +52,7 @@ pub fn violations(run: &str, history: &[Write], stored: &KeyValues) -> Vec<Strin
         }
     }
     for (writer, (stored_at, number)) in newest {
-        let register = PairKeys::of(run, writer, number).register;
+        let register = PairKeys::new(run, writer, number).register;
         let shown = stored.get(&register);
         if shown != Some(&(number.to_string(), stored_at)) {
             found.push(format!("the register of writer {writer} shows {shown:?}, its newest write is {number} at {stored_at}"));
@@ -104,7 +104,7 @@ mod tests {
     fn holding(writes: &[(usize, u64, i64)]) -> KeyValues {
         let mut stored = KeyValues::new();
         for (writer, number, revision) in writes {
-            let keys = PairKeys::of("r", *writer, *number);
+            let keys = PairKeys::new("r", *writer, *number);
             stored.insert(keys.left, (keys.value.clone(), *revision));
             stored.insert(keys.right, (keys.value, *revision));
             stored.insert(keys.register, (number.to_string(), *revision));
@@ -135,23 +135,23 @@ mod tests {
         type Damage = fn(&mut Vec<Write>, &mut KeyValues);
         let cases: [(&str, Damage); 9] = [
             ("is lost", |_, stored| {
-                let keys = PairKeys::of("r", 1, 1);
+                let keys = PairKeys::new("r", 1, 1);
                 stored.retain(|key, _| ![&keys.left, &keys.right, &keys.register].contains(&key));
             }),
             ("failed but is stored at", |_, stored| stored.extend(holding(&[(0, 2, 6), (0, 4, 9)]))),
             ("only half", |_, stored| {
-                stored.remove(&PairKeys::of("r", 0, 3).right);
+                stored.remove(&PairKeys::new("r", 0, 3).right);
             }),
             ("torn or changed", |_, stored| {
-                stored.insert(PairKeys::of("r", 0, 1).left, ("other".into(), 5));
+                stored.insert(PairKeys::new("r", 0, 1).left, ("other".into(), 5));
             }),
             ("torn or changed", |_, stored| {
-                let keys = PairKeys::of("r", 0, 3);
+                let keys = PairKeys::new("r", 0, 3);
                 stored.insert(keys.right, (keys.value, 8));
             }),
             ("acknowledged at 9 but is stored at 10", |_, stored| stored.extend(holding(&[(0, 4, 10)]))),
             ("the register of writer 0 shows", |_, stored| {
-                stored.insert(PairKeys::of("r", 0, 4).register, ("3".into(), 7));
+                stored.insert(PairKeys::new("r", 0, 4).register, ("3".into(), 7));
             }),
             ("nobody wrote", |_, stored| {
                 stored.insert("r/9/9/left".into(), ("x".into(), 3));

@@ -64,6 +64,8 @@ impl Pod {
     }
 }
 
+/// Replays all changes of pods in the order of their revisions. Reports a pod that is bound twice, a node above its capacity, a
+/// ReplicaSet with more pods than it ever wanted, and a rollout that leaves too few pods serving.
 pub fn findings(records: &[Record]) -> Vec<Finding> {
     let mut pods: BTreeMap<String, Pod> = BTreeMap::new();
     let wanted = most_replicas(records);
@@ -71,7 +73,7 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
     // Each node or ReplicaSet with too many pods is reported once.
     let mut reported = BTreeSet::new();
     for change in changes(records, "core/pods") {
-        let mut find = |what: String| {
+        let mut report = |what: String| {
             let what = format!("{what}, at revision {}", change.revision());
             findings.push(Finding { evidence: vec![Record::Change(change.event.clone())], ..Finding::new(CHECKER, what) });
         };
@@ -84,13 +86,13 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
         if let (Some(Pod { node: Some(before), .. }), Some(now)) = (&before, &now)
             && now.node.as_ref() != Some(before)
         {
-            find(format!("{} was bound to {before} and then to {:?}", change.name, now.node));
+            report(format!("{} was bound to {before} and then to {:?}", change.name, now.node));
         }
         let Some(now) = now else { continue };
         if let Some(node) = &now.node {
             let count = pods.values().filter(|pod| pod.node.as_ref() == Some(node) && !pod.has_finished).count();
             if count > PODS_PER_NODE && reported.insert(node.clone()) {
-                find(format!("{node} has {count} pods and a capacity of {PODS_PER_NODE}"));
+                report(format!("{node} has {count} pods and a capacity of {PODS_PER_NODE}"));
             }
         }
         if let Some(owner) = &now.replica_set
@@ -99,13 +101,13 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
             let active = || pods.values().filter(|pod| pod.replica_set.as_ref() == Some(owner) && !pod.is_stopping);
             let count = active().filter(|pod| !pod.was_lost).count();
             if count > wanted + usize::from(active().any(|pod| pod.is_surplus)) && reported.insert(owner.clone()) {
-                find(format!("the ReplicaSet of {} has {count} pods and never wanted more than {wanted}", change.name));
+                report(format!("the ReplicaSet of {} has {count} pods and never wanted more than {wanted}", change.name));
             }
         }
         if before.is_some_and(|before| before.is_serving() && !before.was_unready && !before.was_lost) && !now.is_serving() {
             let serving = pods.values().filter(|pod| pod.is_serving()).count();
             if serving + MAX_UNAVAILABLE < REPLICAS && !went_in_place_of_recovered_pod(&now, &mut pods) {
-                find(format!(
+                report(format!(
                     "{} was stopped and left {serving} of {REPLICAS} replicas, with maxUnavailable {MAX_UNAVAILABLE}",
                     change.name
                 ));
@@ -115,8 +117,8 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
     findings
 }
 
-/// A rollout removes a pod that is not ready by shrinking its ReplicaSet. If that pod recovers just then, the ReplicaSet may delete any
-/// of its ready pods, as in Kubernetes. Each recovery explains only one deletion.
+/// A rollout removes a pod that is not ready by shrinking its ReplicaSet. If that pod recovers just then, the ReplicaSet may
+/// delete any of its ready pods, as in Kubernetes. Each recovery explains only one deletion.
 fn went_in_place_of_recovered_pod(stopped: &Pod, pods: &mut BTreeMap<String, Pod>) -> bool {
     let has_recovered =
         |pod: &&mut Pod| pod.replica_set == stopped.replica_set && pod.was_unready && pod.is_ready && pod.is_serving();

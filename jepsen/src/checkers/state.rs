@@ -12,8 +12,10 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
         })
         .collect();
     let differs = states.windows(2).any(|pair| (pair[0].1, pair[0].2) != (pair[1].1, pair[1].2));
-    let finding = || Finding::new("equal state", format!("the members have different data (member, revision, hash): {states:?}"));
-    differs.then(finding).into_iter().collect()
+    if !differs {
+        return Vec::new();
+    }
+    vec![Finding::new("equal state", format!("the members have different data (member, revision, hash): {states:?}"))]
 }
 
 #[cfg(test)]

@@ -20,6 +20,23 @@ use crate::{
 
 const CHECKER: &str = "zones";
 
+/// What must not have happened to a pod. The text follows the pod's name in a finding.
+#[derive(Debug, thiserror::Error)]
+enum PodViolation {
+    #[error("was replaced although {node} was not lost")]
+    ReplacedWithoutLoss { node: String },
+    #[error("was replaced although it must not run twice")]
+    UniquePodReplaced,
+    #[error("was moved although all nodes were ready")]
+    MovedWithoutFault,
+    #[error("was removed while it may still run on {node}")]
+    RemovedWhileRunning { node: String },
+    #[error("was evicted and left {remaining} pods, with minAvailable {MIN_AVAILABLE}")]
+    DisruptionBudgetExceeded { remaining: usize },
+    #[error("was evicted from {zone} while {disrupted_zone} was disrupted")]
+    ZoneBudgetExceeded { zone: String, disrupted_zone: String },
+}
+
 /// What has happened in the round up to some revision.
 #[derive(Default)]
 struct Past {
@@ -60,8 +77,8 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
         while let Some(lease) = leases.next_if(|lease| lease.revision() < change.revision()) {
             past.zone_budget = lease.object.as_ref().map_or(Value::Null, |lease| lease["spec"].clone());
         }
-        if let Err(what) = past.check(&change) {
-            let what = format!("{} {what}, at revision {}", change.name, change.revision());
+        if let Err(violation) = past.check(&change) {
+            let what = format!("{} {violation}, at revision {}", change.name, change.revision());
             let evidence = vec![Record::Change(change.event.clone())];
             found.entry(change.name).or_insert(Finding { evidence, ..Finding::new(CHECKER, what) });
         }
@@ -77,13 +94,17 @@ fn is_replaced(pod: &Value) -> bool {
     condition(pod, LOST_CONDITION)["status"] == "True" || ["ZoneLost", "MachineLost"].contains(&disruption(pod))
 }
 
+fn parse_timestamp(text: &Value) -> Option<Timestamp> {
+    text.as_str()?.parse().ok()
+}
+
 fn node_of(pod: &Value) -> &str {
     pod["spec"]["nodeName"].as_str().unwrap_or_default()
 }
 
 impl Past {
-    /// The error says what has happened to the pod.
-    fn check(&mut self, change: &Change<'_>) -> Result<(), String> {
+    /// Checks one change of a pod, and keeps `serving` up to date. Changes must be passed in the order of their revisions.
+    fn check(&mut self, change: &Change<'_>) -> Result<(), PodViolation> {
         let before = change.previous().unwrap_or_default();
         let pod = change.object.as_ref().unwrap_or(&before);
         let app = &pod["metadata"]["labels"]["app"];
@@ -103,44 +124,46 @@ impl Past {
         }
     }
 
-    fn check_cause(&self, pod: &Value) -> Result<(), String> {
+    fn check_cause(&self, pod: &Value) -> Result<(), PodViolation> {
         let node = node_of(pod);
         let was_cut = self.may_have_cut_any_node || self.cut_nodes.contains(node);
         if is_replaced(pod) && !(was_cut && self.unready_nodes.contains(node)) {
-            return Err(format!("was replaced although {node} was not lost"));
+            return Err(PodViolation::ReplacedWithoutLoss { node: node.to_owned() });
         }
         let is_moving = pod["metadata"]["annotations"]["trireme.io/moving"].is_string();
         let is_deleted = is_stopping(pod) && disruption(pod) != "EvictionByEvictionAPI";
         if (is_moving || is_deleted) && self.unready_nodes.is_empty() {
-            return Err("was moved although all nodes were ready".to_owned());
+            return Err(PodViolation::MovedWithoutFault);
         }
         Ok(())
     }
 
-    fn check_budgets(&self, evicted: &Value) -> Result<(), String> {
+    fn check_budgets(&self, evicted: &Value) -> Result<(), PodViolation> {
         if self.serving.len() < MIN_AVAILABLE {
-            return Err(format!("was evicted and left {} pods, with minAvailable {MIN_AVAILABLE}", self.serving.len()));
+            return Err(PodViolation::DisruptionBudgetExceeded { remaining: self.serving.len() });
         }
-        let time = |text: &Value| text.as_str()?.parse::<Timestamp>().ok();
-        // By the clock of the master that allowed it, and without the fraction of its second.
-        let evicted_at = time(&condition(evicted, "DisruptionTarget")["lastTransitionTime"]);
-        let age = evicted_at.zip(time(&self.zone_budget["renewTime"])).map(|(at, renewed)| at.duration_since(renewed));
-        let is_held = age.is_some_and(|age| age.as_secs() + 1 < BUDGET_LEASE_SECONDS.into());
+        // This time comes from the clock of the master that allowed the eviction, and is truncated to seconds.
+        let evicted_at = parse_timestamp(&condition(evicted, "DisruptionTarget")["lastTransitionTime"]);
+        let renewed_at = parse_timestamp(&self.zone_budget["renewTime"]);
+        let (Some(evicted_at), Some(renewed_at)) = (evicted_at, renewed_at) else { return Ok(()) };
+        let is_held = evicted_at.duration_since(renewed_at).as_secs() + 1 < i64::from(BUDGET_LEASE_SECONDS);
         let zone = zone_of_node(node_of(evicted)).unwrap_or_default();
         match self.zone_budget["holderIdentity"].as_str() {
-            Some(holder) if is_held && holder != zone => Err(format!("was evicted from {zone} while {holder} was disrupted")),
+            Some(holder) if is_held && holder != zone => {
+                Err(PodViolation::ZoneBudgetExceeded { zone: zone.to_string(), disrupted_zone: holder.to_owned() })
+            }
             _ => Ok(()),
         }
     }
 }
 
 /// The StatefulSet starts a pod again as soon as its object is gone. So its node must have said before that it has ended.
-fn check_named(pod: &Value, is_removed: bool) -> Result<(), String> {
+fn check_named(pod: &Value, is_removed: bool) -> Result<(), PodViolation> {
     let has_ended = ["Succeeded", "Failed"].contains(&pod["status"]["phase"].as_str().unwrap_or_default());
     if is_removed && !has_ended && !node_of(pod).is_empty() {
-        return Err(format!("was removed while it may still run on {}", node_of(pod)));
+        return Err(PodViolation::RemovedWhileRunning { node: node_of(pod).to_owned() });
     }
-    if is_replaced(pod) { Err("was replaced although it must not run twice".to_owned()) } else { Ok(()) }
+    if is_replaced(pod) { Err(PodViolation::UniquePodReplaced) } else { Ok(()) }
 }
 
 #[cfg(test)]

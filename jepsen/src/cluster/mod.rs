@@ -163,7 +163,10 @@ impl Cluster {
             member.process.start(fail_points)?;
         }
         self.leader().await?;
-        self.nodes.iter().try_for_each(|node| node.process.start(FailPoints::None))
+        for node in &self.nodes {
+            node.process.start(FailPoints::None)?;
+        }
+        Ok(())
     }
 
     /// The positions of all members.
@@ -188,7 +191,7 @@ impl Cluster {
     /// Fails unless the member has applied every write that was acknowledged before this call.
     ///
     /// # Errors
-    /// Also when it does not respond.
+    /// When the member is behind, or does not respond.
     pub async fn check_is_current(&self, position: usize) -> Result<()> {
         if !self.members[position].is_tie_breaker {
             return Ok(self.client(position).revision().await.map(drop)?);
@@ -289,7 +292,7 @@ fn prepare_member(shape: &Shape, layout: &Layout, site: &mut Site, number: usize
     fs::create_dir_all(&parent).with_context(|| format!("cannot create {}", parent.display()))?;
     let dir = parent.join("data");
     let (machine, addresses) = site.add_member(&name, number)?;
-    let disk = (shape.disks == Disks::Own).then(|| Disk::new(&dir)).transpose()?;
+    let disk = if shape.disks == Disks::Own { Some(Disk::new(&dir)?) } else { None };
     let mut environment = shape.environment.clone();
     let clock = (shape.clocks == Clocks::Own).then(|| parent.join("clock"));
     if let Some(clock) = &clock {

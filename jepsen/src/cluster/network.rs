@@ -1,6 +1,6 @@
 //! Machines for real processes: network namespaces on one bridge, each with its own address.
 //!
-//! Unlike those of `trireme up`, they disappear with this process. If it is killed, [`super::leftovers`] removes them.
+//! They disappear with this process, whereas `trireme up` keeps its own. After a kill, [`super::leftovers`] removes them.
 
 use std::{
     collections::BTreeMap,
@@ -115,9 +115,7 @@ pub(super) fn remove_leftovers(is_alive: impl Fn(u32) -> bool) -> Result<()> {
     let listed = ip("netns list")?;
     let mut left = BTreeMap::<u8, Vec<String>>::new();
     for name in listed.lines().filter_map(|line| line.split_whitespace().next()) {
-        let mut parts = name.splitn(4, '-');
-        let owner = (parts.next() == Some("jepsen")).then(|| Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?)));
-        if let Some(Some((pid, subnet))) = owner
+        if let Some((pid, subnet)) = owner_and_subnet(name)
             && !is_alive(pid)
         {
             left.entry(subnet).or_default().push(name.to_owned());
@@ -127,4 +125,12 @@ pub(super) fn remove_leftovers(is_alive: impl Fn(u32) -> bool) -> Result<()> {
         remove(subnet, namespaces);
     }
     Ok(())
+}
+
+/// The process ID and the subnet in a namespace's name, which starts with `jepsen-PID-SUBNET`.
+fn owner_and_subnet(namespace: &str) -> Option<(u32, u8)> {
+    let mut parts = namespace.strip_prefix("jepsen-")?.split('-');
+    let pid = parts.next()?.parse().ok()?;
+    let subnet = parts.next()?.parse().ok()?;
+    Some((pid, subnet))
 }

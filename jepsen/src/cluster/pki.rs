@@ -17,7 +17,7 @@ use trireme_localcluster::{harness::TestCa, layout::Layout};
 use super::{command_line::CLUSTER_ID, member::Member};
 use crate::simulated::SimulatedPki;
 
-/// Longer than that of the store, so that clients get its response about an unknown outcome.
+/// Longer than the store's timeout, so that clients get the store's response about an unknown outcome.
 const KUBERNETES_TIMEOUT: Duration = Duration::from_secs(7);
 /// How long a response may take to begin. The timeouts of the connection do not end a request on a connection that other requests
 /// use, and an HTTP/2 client can lose a request when its connection breaks

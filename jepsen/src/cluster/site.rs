@@ -93,7 +93,11 @@ impl Site {
 fn free_ports(count: usize) -> Result<Vec<u16>> {
     // Processes that search at the same time start at different ports.
     let skip = usize::from(std::process::id() as u16 % 500) * 16;
-    let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
-    let ports: Vec<u16> = LOOPBACK_PORTS.cycle().skip(skip).take(LOOPBACK_PORTS.len()).filter(is_free).take(count).collect();
+    let ports: Vec<u16> =
+        LOOPBACK_PORTS.cycle().skip(skip).take(LOOPBACK_PORTS.len()).filter(|port| is_port_free(*port)).take(count).collect();
     if ports.len() < count { bail!("this machine has too few free ports") } else { Ok(ports) }
+}
+
+fn is_port_free(port: u16) -> bool {
+    TcpListener::bind(("127.0.0.1", port)).is_ok()
 }

@@ -94,8 +94,8 @@ pub fn read(path: &Path) -> Result<impl Iterator<Item = Result<Vec<Record>>>> {
         }
         let mut round: Vec<Record> = next.take().into_iter().collect();
         for (number, line) in lines.by_ref() {
-            let place = || format!("{}, line {}", path.display(), number + 1);
-            let record: Record = serde_json::from_str(&line.with_context(place)?).with_context(place)?;
+            let location = || format!("{}, line {}", path.display(), number + 1);
+            let record: Record = serde_json::from_str(&line.with_context(location)?).with_context(location)?;
             if matches!(record, Record::Round { .. }) {
                 next = Some(record);
                 return Ok(Some(round));

@@ -20,7 +20,7 @@ pub struct Session {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
-    pub kind: Kind,
+    pub kind: WatchEventKind,
     pub revision: u64,
     pub name: String,
     pub value: Option<String>,
@@ -28,7 +28,7 @@ pub struct Event {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Kind {
+pub enum WatchEventKind {
     Added,
     Modified,
     Deleted,

@@ -20,8 +20,8 @@ pub struct FaultContext {
     pub cluster: Arc<Cluster>,
     pub changes: Arc<Changes>,
     pub history: HistoryWriter,
-    /// Faults share it, and one that damages data holds it alone.
-    pub turns: Arc<RwLock<()>>,
+    /// A fault that damages data holds this lock exclusively. All other faults share it.
+    pub fault_lock: Arc<RwLock<()>>,
     /// Broken promises that faults have seen themselves.
     pub findings: Arc<Mutex<Vec<Finding>>>,
 }

@@ -15,5 +15,8 @@ pub async fn jump(mut fault: ActiveFault<'_>) -> Result<()> {
         fault.context.cluster.members[position].set_clock(offset)?;
     }
     fault.wait(1.0).await;
-    fault.members().try_for_each(|member| member.set_clock(0))
+    for member in fault.members() {
+        member.set_clock(0)?;
+    }
+    Ok(())
 }

@@ -61,7 +61,9 @@ pub async fn tear_last_write(mut fault: ActiveFault<'_>) -> Result<()> {
         append_torn_write(member, &mut fault.random)?;
     }
     fault.wait(0.5).await;
-    fault.members().try_for_each(|member| member.process.start(FailPoints::None))?;
+    for member in fault.members() {
+        member.process.start(FailPoints::None)?;
+    }
     cluster.leader().await.map(drop)
 }
 
@@ -118,7 +120,8 @@ pub async fn fail_syncs(fault: &ActiveFault<'_>) -> Result<()> {
     let mut strace =
         strace.args(["-p", &process]).stdin(Stdio::null()).kill_on_drop(true).spawn().context("cannot run strace")?;
     let stopped = within(REACTION_TIMEOUT, "a member stops", || async {
-        member.process.has_ended().then_some(()).context("it still runs")
+        ensure!(member.process.has_ended(), "it still runs");
+        Ok(())
     })
     .await;
     if stopped.is_err() && strace.try_wait()?.is_none() {

@@ -7,9 +7,13 @@ use crate::cluster::Member;
 
 pub async fn fill(fault: &ActiveFault<'_>) -> Result<()> {
     if let Some(machines) = fault.members().map(Member::simulated_machine).collect::<Option<Vec<_>>>() {
-        machines.iter().for_each(|machine| machine.set_disk_full(true));
+        for machine in &machines {
+            machine.set_disk_full(true);
+        }
         fault.wait(1.0).await;
-        machines.iter().for_each(|machine| machine.set_disk_full(false));
+        for machine in &machines {
+            machine.set_disk_full(false);
+        }
         return Ok(());
     }
     let disks = fault.members().map(|member| member.disk.as_ref());

@@ -22,7 +22,9 @@ pub async fn power_off(fault: &ActiveFault<'_>) -> Result<()> {
     let processes = fault.processes();
     let machines = fault.simulated_machines()?;
     // Do not hide a process that has died before.
-    processes.iter().try_for_each(|process| process.check_alive())?;
+    for process in &processes {
+        process.check_alive()?;
+    }
     for (machine, process) in machines.iter().zip(&processes) {
         machine.power_off();
         process.switch_off();

@@ -42,10 +42,10 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 /// Runs one step of the schedule and records it.
 pub async fn inject(context: &FaultContext, step: &ScheduledFault) {
     if !step.fault.damages_data() {
-        let _shared = context.turns.read().await;
+        let _shared = context.fault_lock.read().await;
         return run_step(context, step, step.duration + MAX_OVERTIME).await;
     }
-    let _alone = context.turns.write().await;
+    let _alone = context.fault_lock.write().await;
     // Healing would hide a member that has exited. The end of the round reports it.
     let is_sound = exited_members(&context.cluster).await.is_ok_and(|exited| exited.is_empty());
     if is_sound && heal(&context.cluster).await.is_ok() {
@@ -53,6 +53,8 @@ pub async fn inject(context: &FaultContext, step: &ScheduledFault) {
     }
 }
 
+/// Injects one scheduled fault, and records it in the history, together with its error if it fails or exceeds `time_limit`. All
+/// random choices follow from the step's seed.
 async fn run_step(context: &FaultContext, step: &ScheduledFault, time_limit: Duration) {
     let mut random = StdRng::seed_from_u64(step.seed);
     let victims = choose_victims(&context.cluster, step.target, &mut random).await;
@@ -61,7 +63,7 @@ async fn run_step(context: &FaultContext, step: &ScheduledFault, time_limit: Dur
     let names = names.chain(nodes).collect();
     let began_us = context.history.now_us();
     let fault = ActiveFault { context, victims, duration: step.duration, random };
-    let at_work = async {
+    let injection = async {
         match step.fault {
             Fault::Kill => processes::kill(&fault).await,
             Fault::Pause => processes::pause(&fault).await,
@@ -98,7 +100,7 @@ async fn run_step(context: &FaultContext, step: &ScheduledFault, time_limit: Dur
             Fault::OneWayDelay => network::one_way_delay(fault).await,
         }
     };
-    let done = match tokio::time::timeout(time_limit, at_work).await {
+    let done = match tokio::time::timeout(time_limit, injection).await {
         Ok(done) => done,
         Err(_) => Err(anyhow!("it took longer than {time_limit:?}")),
     };

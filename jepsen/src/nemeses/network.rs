@@ -27,11 +27,14 @@ async fn filter(
         machine.add_filter(name, direction, others, effect)?;
     }
     fault.wait(1.0).await;
-    machines.iter().try_for_each(|(machine, _)| machine.remove_filter(name))
+    for (machine, _) in &machines {
+        machine.remove_filter(name)?;
+    }
+    Ok(())
 }
 
 impl ActiveFault<'_> {
-    /// The addresses of all members that are not affected. If all are affected, those of all other members.
+    /// The addresses of all members that are not affected. If all are affected, the addresses of all other members.
     fn other_members(&self, of: &Machine) -> Vec<IpAddr> {
         let cluster = &self.context.cluster;
         let is_victim = |position: &usize| self.victims.members.contains(position);
@@ -135,7 +138,9 @@ pub async fn delay(mut fault: ActiveFault<'_>) -> Result<()> {
         relay::process(machine, &others, delay, log)
     });
     let relays = relays.collect::<Result<Vec<_>>>()?;
-    relays.iter().try_for_each(|relay| relay.start(FailPoints::None))?;
+    for relay in &relays {
+        relay.start(FailPoints::None)?;
+    }
     fault.wait(1.0).await;
     for relay in &relays {
         relay.check_alive()?;

@@ -17,19 +17,31 @@ impl ActiveFault<'_> {
 pub async fn kill(fault: &ActiveFault<'_>) -> Result<()> {
     let processes = fault.processes();
     // Do not hide a process that has died before.
-    processes.iter().try_for_each(|process| process.check_alive())?;
+    for process in &processes {
+        process.check_alive()?;
+    }
     // Kill all of them before waiting for any.
-    processes.iter().try_for_each(|process| process.signal(Signal::SIGKILL))?;
+    for process in &processes {
+        process.signal(Signal::SIGKILL)?;
+    }
     for process in &processes {
         process.kill().await?;
     }
     fault.wait(1.0).await;
-    processes.iter().try_for_each(|process| process.start(FailPoints::None))
+    for process in &processes {
+        process.start(FailPoints::None)?;
+    }
+    Ok(())
 }
 
 pub async fn pause(fault: &ActiveFault<'_>) -> Result<()> {
     let processes = fault.processes();
-    processes.iter().try_for_each(|process| process.signal(Signal::SIGSTOP))?;
+    for process in &processes {
+        process.signal(Signal::SIGSTOP)?;
+    }
     fault.wait(1.0).await;
-    processes.iter().try_for_each(|process| process.signal(Signal::SIGCONT))
+    for process in &processes {
+        process.signal(Signal::SIGCONT)?;
+    }
+    Ok(())
 }

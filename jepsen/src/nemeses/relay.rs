@@ -57,7 +57,10 @@ fn route(to: &[IpAddr]) -> Result<()> {
     }
     // This fails if an earlier relay has already added the rule.
     let _ = ip(&format!("rule add iif {DEVICE} lookup {TABLE} pref 10"));
-    to.iter().try_for_each(|address| ip(&format!("route replace {address} dev {DEVICE}")))
+    for address in to {
+        ip(&format!("route replace {address} dev {DEVICE}"))?;
+    }
+    Ok(())
 }
 
 /// Runs until it is killed.

@@ -41,7 +41,9 @@ pub fn render(report: &Report) -> String {
     );
     if report.has_findings() {
         page.push_str("<h2>Findings</h2>");
-        report.first_findings().for_each(|finding| page.push_str(&show(finding)));
+        for finding in report.first_findings() {
+            page.push_str(&show(finding));
+        }
     }
     page.push_str("<h2>Over time</h2>");
     page.push_str(&charts::draw(report));

@@ -63,7 +63,7 @@ impl Report {
         self.findings.extend(findings);
         self.findings.extend(checkers::findings(records));
         self.rounds += u64::from(records.iter().any(|record| matches!(record, Record::Round { .. })));
-        let timings = Timings::of(records);
+        let timings = Timings::from_records(records);
         let faults: Vec<&FaultPeriod> = records.iter().filter_map(Record::as_fault).collect();
         for fault in &faults {
             self.during_faults += timings.in_flight(fault.began_us, fault.ended_us);

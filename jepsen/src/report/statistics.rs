@@ -36,7 +36,7 @@ pub struct FaultSummary {
 }
 
 impl Timings {
-    pub fn of(records: &[Record]) -> Self {
+    pub fn from_records(records: &[Record]) -> Self {
         Self { samples: records.iter().filter_map(Record::timing).collect(), acknowledged_writes: acknowledged_writes(records) }
     }
 

@@ -141,8 +141,7 @@ fn longest_probe_delay(value: &Value) -> Duration {
 
 async fn warning_events(client: &Client) -> Result<BTreeSet<String>> {
     let events = Api::<Event>::all(client.clone()).list(&ListParams::default().fields("type=Warning")).await?;
-    let describe = |event: Event| format!("{}: {}", event.reason.unwrap_or_default(), event.message.unwrap_or_default());
-    Ok(events.into_iter().map(describe).collect())
+    Ok(events.into_iter().map(describe_event).collect())
 }
 
 /// Some reasons have no event, such as a readiness gate that no controller sets.
@@ -155,4 +154,8 @@ async fn reasons_of_unready_pods(client: &Client) -> Result<BTreeSet<String>> {
         }
     }
     Ok(reasons)
+}
+
+fn describe_event(event: Event) -> String {
+    format!("{}: {}", event.reason.unwrap_or_default(), event.message.unwrap_or_default())
 }

@@ -75,7 +75,7 @@ fn parse(path: &Path, text: &str) -> Result<Vec<Manifest>> {
 /// `None` for an object that its owner creates again, such as a Deployment's pod.
 fn object_of(node: &Node) -> Result<Option<DynamicObject>> {
     let mut value = Value::deserialize(node)?;
-    let Some(kind) = value["kind"].as_str().filter(|_| value["apiVersion"].is_string()).map(str::to_owned) else {
+    let (Some(kind), Some(_)) = (value["kind"].as_str().map(str::to_owned), value["apiVersion"].as_str()) else {
         bail!("this is no Kubernetes object, because it lacks `apiVersion` or `kind`");
     };
     if kind == "Node" && value["apiVersion"] == "v1" {

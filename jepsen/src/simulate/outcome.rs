@@ -9,7 +9,7 @@ use crate::{fault::Fault, workloads::Workload};
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Outcome {
+pub struct SeedOutcome {
     pub seed: u64,
     /// A hash of all packets and their times. `None` if the run did not come to its end.
     pub trace: Option<String>,
@@ -27,7 +27,7 @@ pub struct Outcome {
     pub report: Option<PathBuf>,
     /// A run with fewer faults that fails in the same way.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub shrunk: Option<Box<Outcome>>,
+    pub shrunk: Option<Box<SeedOutcome>>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -43,7 +43,7 @@ pub struct BrokenPromise {
     pub what: String,
 }
 
-impl Outcome {
+impl SeedOutcome {
     pub fn print(&self, as_json: bool) -> Result<()> {
         if as_json {
             println!("{}", serde_json::to_string(self)?);

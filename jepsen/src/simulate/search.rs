@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 use super::{
     args::SimulateArgs,
-    outcome::{BrokenPromise, Outcome},
+    outcome::{BrokenPromise, SeedOutcome},
 };
 
 /// Shrinking gives up after this many runs, with the smallest failure so far.
@@ -22,7 +22,7 @@ const MAX_SHRINKING_RUNS: usize = 30;
 const PROGRESS_EVERY_SEEDS: u64 = 100;
 
 /// A process that crashes counts as a finding. Only a run with findings leaves files in `output`.
-fn run_in_new_process(args: &SimulateArgs, seed: u64, output: &Path) -> Result<Outcome> {
+fn run_in_new_process(args: &SimulateArgs, seed: u64, output: &Path) -> Result<SeedOutcome> {
     let program = std::env::current_exe().context("cannot find this program's own binary")?;
     let words = args.for_seed(seed);
     let ended = Command::new(&program).args(&words).args(["--json", "--no-shrink", "--output"]).arg(output).output();
@@ -31,7 +31,7 @@ fn run_in_new_process(args: &SimulateArgs, seed: u64, output: &Path) -> Result<O
         let printed = String::from_utf8_lossy(&ended.stderr);
         let what = format!("the simulation ended with {}: {}", ended.status, printed.lines().next_back().unwrap_or_default());
         let findings = vec![BrokenPromise { checker: "progress".to_owned(), what }];
-        Outcome { seed, command: format!("trireme-jepsen {}", words.join(" ")), findings, ..Outcome::default() }
+        SeedOutcome { seed, command: format!("trireme-jepsen {}", words.join(" ")), findings, ..SeedOutcome::default() }
     });
     if outcome.findings.is_empty() {
         outcome.report = None;
@@ -50,7 +50,7 @@ struct Totals {
 }
 
 impl Totals {
-    fn add(&mut self, outcome: &Outcome) {
+    fn add(&mut self, outcome: &SeedOutcome) {
         self.seeds += 1;
         self.failed += u64::from(!outcome.findings.is_empty());
         self.faults += outcome.steps.len();
@@ -103,10 +103,13 @@ pub fn try_seeds(args: &SimulateArgs, seeds: Range<u64>, output: &Path) -> Resul
 }
 
 /// Returns a run with fewer faults in which the same checker finds something, if there is one.
-pub fn shrink(args: &SimulateArgs, failed: &Outcome, output: &Path) -> Result<Option<Box<Outcome>>> {
-    let Some(first) = failed.findings.first().filter(|_| !failed.steps.is_empty()) else { return Ok(None) };
+pub fn shrink(args: &SimulateArgs, failed: &SeedOutcome, output: &Path) -> Result<Option<Box<SeedOutcome>>> {
+    if failed.steps.is_empty() {
+        return Ok(None);
+    }
+    let Some(first) = failed.findings.first() else { return Ok(None) };
     eprintln!("Searching for fewer faults that cause the same failure. `--no-shrink` skips this.");
-    let mut smallest: Option<Box<Outcome>> = None;
+    let mut smallest: Option<Box<SeedOutcome>> = None;
     let mut runs = 0;
     let steps = failed.steps.iter().map(|step| step.number).collect();
     minimize(steps, |steps| {

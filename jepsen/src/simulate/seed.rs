@@ -10,7 +10,7 @@ use trireme_storage::planted_bug;
 
 use super::{
     args::{DEFAULT_TIME, SimulateArgs},
-    outcome::{BrokenPromise, InjectedStep, Outcome},
+    outcome::{BrokenPromise, InjectedStep, SeedOutcome},
     plan::Plan,
 };
 use crate::{
@@ -31,14 +31,15 @@ const TIME_LIMIT_FACTOR: u32 = 20;
 const TIME_LIMIT_MARGIN: Duration = Duration::from_secs(1200);
 
 /// Writes the history and the report to `output`, which must be an absolute path.
-pub fn run(args: &SimulateArgs, seed: u64, output: &Path) -> Result<Outcome> {
+pub fn run(args: &SimulateArgs, seed: u64, output: &Path) -> Result<SeedOutcome> {
     fs::create_dir_all(output).with_context(|| format!("cannot create {}", output.display()))?;
     if let Some(bug) = &args.plant {
         planted_bug::plant(bug)?;
     }
     let Plan { masters, faults, workloads } = Plan::new(args, seed);
     let command = format!("trireme-jepsen {}", args.for_seed(seed).join(" "));
-    let mut outcome = Outcome { seed, command: command.clone(), masters, workloads: workloads.clone(), ..Outcome::default() };
+    let mut outcome =
+        SeedOutcome { seed, command: command.clone(), masters, workloads: workloads.clone(), ..SeedOutcome::default() };
     let time = args.time.unwrap_or(DEFAULT_TIME);
     let config = RunConfig {
         run: Run { format: FORMAT, seed, command, software: format!("trireme {} in the simulator", env!("CARGO_PKG_VERSION")) },
@@ -85,7 +86,7 @@ async fn run_cluster(own: Host, masters: u8, has_tie_breaker: bool, config: RunC
     run::run(&config, Cluster::new(&shape)?, CancellationToken::new()).await
 }
 
-fn add_report(outcome: &mut Outcome, report: &Report, page: &Path) -> Result<()> {
+fn add_report(outcome: &mut SeedOutcome, report: &Report, page: &Path) -> Result<()> {
     outcome.operations = report.acknowledged();
     outcome.steps = report.steps().iter().map(|step| InjectedStep { number: step.number, fault: step.fault }).collect();
     for finding in report.first_findings() {

@@ -16,7 +16,8 @@ use super::{
     subnet::Subnet,
 };
 
-/// A crash keeps the unsynced writes up to a multiple of this. It is odd, so that it also falls between writes that come in pairs.
+/// A crash keeps the unsynced writes up to a multiple of this. It is odd, so that it also falls between writes that come in
+/// pairs.
 const WRITE_BACK_INTERVAL: u64 = 51;
 /// What a full disk still takes, as a real engine's reserve does.
 const RESERVE_BYTES: u64 = 256 << 10;
@@ -53,7 +54,7 @@ impl SimulatedMachine {
     /// Starts a process with the `arguments` of the binary `trireme`.
     ///
     /// # Errors
-    /// When they are not those of a master or a node.
+    /// When the arguments start neither a master nor a node.
     pub fn start(&self, arguments: &[OsString], output: File) -> Result<Process> {
         let name = self.name.clone();
         let output = Some(output);

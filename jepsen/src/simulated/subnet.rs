@@ -35,7 +35,7 @@ pub struct Subnet {
     pub world: World,
     /// The machine of all clients, which is in no zone.
     pub client: Host,
-    /// Those of the nodes that have power.
+    /// The kernels of the nodes that have power.
     kernels: Mutex<BTreeMap<IpAddr, Arc<Kernel>>>,
     /// For each address of a load balancer, the node to which the client sends, and when that was last confirmed.
     arp_cache: Mutex<BTreeMap<IpAddr, (IpAddr, Duration)>>,

@@ -27,7 +27,7 @@ pub struct Coverage {
 }
 
 impl Coverage {
-    pub fn of(history: &History) -> Self {
+    pub fn measure(history: &History) -> Self {
         let sessions = || history.watchers.iter().flat_map(|watcher| &watcher.sessions);
         let events = || sessions().flat_map(Session::events);
         let responses = || sessions().flat_map(|session| &session.responses);
@@ -79,10 +79,10 @@ mod tests {
 
     #[test]
     fn missing_events_are_reported() {
-        assert_eq!(Coverage::of(&sample::good()).missing(), Vec::<&str>::new());
+        assert_eq!(Coverage::measure(&sample::good()).missing(), Vec::<&str>::new());
         assert_eq!(Coverage::default().missing().len(), 11);
         let mut history = sample::good();
         history.watchers.retain(|watcher| watcher.name != "late");
-        assert_eq!(Coverage::of(&history).missing(), ["compacted sessions"]);
+        assert_eq!(Coverage::measure(&history).missing(), ["compacted sessions"]);
     }
 }

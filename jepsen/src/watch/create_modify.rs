@@ -1,5 +1,5 @@
-//! Create and modify right: an event shows correctly whether its key was created or modified. The create revision is that of the
-//! event for a new key, or else that of the existing key. The version counts the puts since the creation.
+//! Checks that an event shows correctly whether its key was created or modified. For a new key, the create revision is the
+//! event's revision. An existing key keeps its create revision. The version counts the puts since the creation.
 
 use super::{
     history::Watcher,

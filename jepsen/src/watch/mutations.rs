@@ -27,7 +27,7 @@ impl Tape<'_> {
         self.below(bound) == bound - 1
     }
 
-    fn of<T: Copy>(&mut self, all: &[T]) -> T {
+    fn choose<T: Copy>(&mut self, all: &[T]) -> T {
         all[self.below(all.len())]
     }
 }
@@ -38,13 +38,13 @@ fn writes(tape: &mut Tape<'_>) -> (Store, Revision) {
     for number in 0..8 + tape.below(30) {
         // Other clients write other keys in between.
         revision += if tape.one_in(4) { 3 } else { 1 };
-        let client = tape.of(&["one", "two", "three"]);
+        let client = tape.choose(&["one", "two", "three"]);
         let value = |key: &str| format!("{key} {number}");
-        let key = tape.of(&KEYS);
+        let key = tape.choose(&KEYS);
         match tape.below(8) {
             0..=2 => store.commit(revision, Some(client), &[put(key, &value(key))]),
             3 => {
-                let lease = tape.of(&LEASES);
+                let lease = tape.choose(&LEASES);
                 store.commit(revision, Some(client), &[Change::Put { key: key.into(), value: value(key), lease }]);
             }
             4 => {
@@ -55,7 +55,7 @@ fn writes(tape: &mut Tape<'_>) -> (Store, Revision) {
             5 => store.commit(revision, Some(client), &[delete(key, "")]),
             6 => store.commit(revision, Some(client), &[delete("w/b", "w/d"), put("w/e", &value("w/e"))]),
             _ => {
-                let lease = tape.of(&LEASES);
+                let lease = tape.choose(&LEASES);
                 let attached = store.state.iter().filter(|(_, held)| held.lease == lease);
                 let deletes: Vec<Change> = attached.map(|(key, _)| delete(key, "")).collect();
                 store.commit(revision, None, &deletes);
@@ -77,7 +77,9 @@ fn watcher(tape: &mut Tape<'_>, number: usize, reference: &[Event], last: Revisi
     };
     let mut by_revision: BTreeMap<Revision, Vec<Event>> = BTreeMap::new();
     for mut event in reference.iter().filter(|event| watcher.wants(event)).cloned() {
-        event.previous = event.previous.filter(|_| watcher.wants_previous);
+        if !watcher.wants_previous {
+            event.previous = None;
+        }
         by_revision.entry(event.revision()).or_default().push(event);
     }
     let created_at = tape.below(last as usize) as Revision;
@@ -114,7 +116,7 @@ fn watcher(tape: &mut Tape<'_>, number: usize, reference: &[Event], last: Revisi
 }
 
 fn session(tape: &mut Tape<'_>, start: Revision, created_at: Revision, responses: Vec<Response>, end: SessionEnd) -> Session {
-    Session { member: tape.of(&["master-1", "master-2", "master-3"]).to_owned(), start, created_at, responses, end }
+    Session { member: tape.choose(&["master-1", "master-2", "master-3"]).to_owned(), start, created_at, responses, end }
 }
 
 fn history(tape: &mut Tape<'_>) -> History {
@@ -143,7 +145,7 @@ const MUTATIONS: [(&str, Property, Mutation); 12] = [
 ];
 
 /// The positions of responses with events: session and response.
-fn places(watcher: &Watcher) -> Vec<(usize, usize)> {
+fn event_positions(watcher: &Watcher) -> Vec<(usize, usize)> {
     let numbered = watcher.sessions.iter().enumerate();
     let all = numbered.flat_map(|(session, of)| (0..of.responses.len()).map(move |response| (session, response)));
     all.filter(|(session, response)| matches!(watcher.sessions[*session].responses[*response], Response::Events { .. })).collect()
@@ -157,14 +159,17 @@ fn events_at(watcher: &mut Watcher, (session, response): (usize, usize)) -> &mut
 }
 
 /// The position of a random response with events.
-fn any_place(watcher: &Watcher, tape: &mut Tape<'_>) -> Option<(usize, usize)> {
-    let places = places(watcher);
-    (!places.is_empty()).then(|| places[tape.below(places.len())])
+fn any_position(watcher: &Watcher, tape: &mut Tape<'_>) -> Option<(usize, usize)> {
+    let positions = event_positions(watcher);
+    if positions.is_empty() {
+        return None;
+    }
+    Some(positions[tape.below(positions.len())])
 }
 
 fn swap_responses(watcher: &mut Watcher, tape: &mut Tape<'_>, _: &History) -> bool {
-    let places = places(watcher);
-    let pairs: Vec<_> = places.windows(2).filter(|pair| pair[0].0 == pair[1].0).collect();
+    let positions = event_positions(watcher);
+    let pairs: Vec<_> = positions.windows(2).filter(|pair| pair[0].0 == pair[1].0).collect();
     if pairs.is_empty() {
         return false;
     }
@@ -174,26 +179,26 @@ fn swap_responses(watcher: &mut Watcher, tape: &mut Tape<'_>, _: &History) -> bo
 }
 
 fn reverse_events(watcher: &mut Watcher, tape: &mut Tape<'_>, _: &History) -> bool {
-    let Some(place) = any_place(watcher, tape) else { return false };
-    let events = events_at(watcher, place);
+    let Some(position) = any_position(watcher, tape) else { return false };
+    let events = events_at(watcher, position);
     events.reverse();
     events.len() > 1
 }
 
 fn repeat(watcher: &mut Watcher, tape: &mut Tape<'_>, _: &History) -> bool {
-    let Some((session, response)) = any_place(watcher, tape) else { return false };
+    let Some((session, response)) = any_position(watcher, tape) else { return false };
     let again = watcher.sessions[session].responses[response].clone();
     watcher.sessions.last_mut().expect("there is a session").responses.push(again);
     true
 }
 
 fn split(watcher: &mut Watcher, _: &mut Tape<'_>, _: &History) -> bool {
-    for place in places(watcher) {
-        let events = events_at(watcher, place);
+    for position in event_positions(watcher) {
+        let events = events_at(watcher, position);
         let within = |pair: &[Event]| pair[0].revision() == pair[1].revision();
         if let Some(at) = events.windows(2).position(within) {
             let rest = events.split_off(at + 1);
-            let (session, response) = place;
+            let (session, response) = position;
             watcher.sessions[session].responses.insert(response + 1, Response::Events { events: rest, fragments: 1 });
             return true;
         }
@@ -202,35 +207,35 @@ fn split(watcher: &mut Watcher, _: &mut Tape<'_>, _: &History) -> bool {
 }
 
 fn drop_event(watcher: &mut Watcher, tape: &mut Tape<'_>, _: &History) -> bool {
-    let Some(place) = any_place(watcher, tape) else { return false };
-    let events = events_at(watcher, place);
+    let Some(position) = any_position(watcher, tape) else { return false };
+    let events = events_at(watcher, position);
     let number = tape.below(events.len());
     let revision = events.remove(number).revision();
     // A session that broke may have broken before this event.
-    let session = &watcher.sessions[place.0];
+    let session = &watcher.sessions[position.0];
     session.end != SessionEnd::Broken || session.events().any(|event| event.revision() >= revision)
 }
 
 fn change_value(watcher: &mut Watcher, tape: &mut Tape<'_>, _: &History) -> bool {
-    let Some(place) = any_place(watcher, tape) else { return false };
-    events_at(watcher, place)[0].now.value.push('!');
+    let Some(position) = any_position(watcher, tape) else { return false };
+    events_at(watcher, position)[0].now.value.push('!');
     true
 }
 
 fn invent(watcher: &mut Watcher, tape: &mut Tape<'_>, history: &History) -> bool {
-    let Some(place) = any_place(watcher, tape) else { return false };
-    let mut event = events_at(watcher, place)[0].clone();
-    event.key = tape.of(&KEYS).to_owned();
+    let Some(position) = any_position(watcher, tape) else { return false };
+    let mut event = events_at(watcher, position)[0].clone();
+    event.key = tape.choose(&KEYS).to_owned();
     let happened = |other: &Event| other.revision() == event.revision() && other.key == event.key;
     if history.reference.iter().any(happened) {
         return false;
     }
-    events_at(watcher, place).push(event);
+    events_at(watcher, position).push(event);
     true
 }
 
 fn drop_first(watcher: &mut Watcher, _: &mut Tape<'_>, _: &History) -> bool {
-    let Some((session, response)) = places(watcher).first().copied() else { return false };
+    let Some((session, response)) = event_positions(watcher).first().copied() else { return false };
     events_at(watcher, (session, response)).remove(0);
     watcher.sessions[session].events().next().is_some()
 }
@@ -247,8 +252,8 @@ fn early_bookmark(watcher: &mut Watcher, _: &mut Tape<'_>, _: &History) -> bool 
 }
 
 fn change_previous(watcher: &mut Watcher, tape: &mut Tape<'_>, _: &History) -> bool {
-    let Some(place) = any_place(watcher, tape) else { return false };
-    let event = &mut events_at(watcher, place)[0];
+    let Some(position) = any_position(watcher, tape) else { return false };
+    let event = &mut events_at(watcher, position)[0];
     event.previous = match event.previous.take() {
         None => Some(event.now.clone()),
         Some(mut previous) if tape.one_in(2) => {
@@ -261,8 +266,8 @@ fn change_previous(watcher: &mut Watcher, tape: &mut Tape<'_>, _: &History) -> b
 }
 
 fn change_creation(watcher: &mut Watcher, tape: &mut Tape<'_>, _: &History) -> bool {
-    let Some(place) = any_place(watcher, tape) else { return false };
-    let now = &mut events_at(watcher, place)[0].now;
+    let Some(position) = any_position(watcher, tape) else { return false };
+    let now = &mut events_at(watcher, position)[0].now;
     if tape.one_in(2) {
         now.version += 1
     } else {
@@ -273,8 +278,11 @@ fn change_creation(watcher: &mut Watcher, tape: &mut Tape<'_>, _: &History) -> b
 
 fn add_unwanted(watcher: &mut Watcher, tape: &mut Tape<'_>, history: &History) -> bool {
     let unwanted: Vec<&Event> = history.reference.iter().filter(|event| !watcher.wants(event)).collect();
-    let Some(place) = any_place(watcher, tape).filter(|_| !unwanted.is_empty()) else { return false };
-    events_at(watcher, place).push(unwanted[tape.below(unwanted.len())].clone());
+    let Some(position) = any_position(watcher, tape) else { return false };
+    if unwanted.is_empty() {
+        return false;
+    }
+    events_at(watcher, position).push(unwanted[tape.below(unwanted.len())].clone());
     true
 }
 

@@ -1,5 +1,5 @@
 //! Checks that the reference agrees with the responses to the writers. An acknowledged transaction happened, at the revision in
-//! its answer and in the order of real time. A refused one did not happen. One with an unknown result happened completely and
+//! its response and in the order of real time. A refused one did not happen. One with an unknown result happened completely and
 //! once, or not at all. All other changes must be ends of leases.
 
 use std::collections::{BTreeMap, BTreeSet};

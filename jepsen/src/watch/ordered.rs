@@ -13,14 +13,14 @@ pub fn check(watcher: &Watcher, timeline: &Timeline) -> Vec<Violation> {
     for event in watcher.sessions.iter().flat_map(|session| session.events()) {
         let revision = event.revision();
         // An event that never happened has no position. The property `Reliable` reports it.
-        let place = timeline.at(revision).iter().position(|other| other.key == event.key).unwrap_or(usize::MAX);
-        if let Some((last, last_place, last_key)) = newest
-            && (revision, place) < (last, last_place)
+        let position = timeline.at(revision).iter().position(|other| other.key == event.key).unwrap_or(usize::MAX);
+        if let Some((last, last_position, last_key)) = newest
+            && (revision, position) < (last, last_position)
         {
             let reason = format!("expected nothing from before {last_key:?} of revision {last}, got {:?} after it", event.key);
             violations.push(Violation { property: Property::Ordered, watcher: watcher.name.clone(), revision, reason });
         } else {
-            newest = Some((revision, place, &event.key));
+            newest = Some((revision, position, &event.key));
         }
     }
     violations

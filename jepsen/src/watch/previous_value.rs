@@ -10,7 +10,7 @@ pub fn check(watcher: &Watcher, timeline: &Timeline) -> Vec<Violation> {
     let mut violations = Vec::new();
     for event in watcher.sessions.iter().flat_map(|session| session.events()) {
         let Some(happened) = timeline.find(event.revision(), &event.key) else { continue };
-        let expected = happened.previous.as_ref().filter(|_| watcher.wants_previous);
+        let expected = if watcher.wants_previous { happened.previous.as_ref() } else { None };
         if expected != event.previous.as_ref() {
             let reason = format!("expected {expected:?} as what {:?} held before, got {:?}", event.key, event.previous);
             let watcher = watcher.name.clone();

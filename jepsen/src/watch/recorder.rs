@@ -41,7 +41,7 @@ pub struct WatchOptions {
 
 impl WatchOptions {
     /// All events of these keys from now on.
-    pub fn of(name: &'static str, keys: Keys) -> Self {
+    pub fn new(name: &'static str, keys: Keys) -> Self {
         Self { name, keys, without: Vec::new(), wants_previous: true, start: 0, fragments: false, asks_progress: true }
     }
 }
@@ -187,15 +187,11 @@ impl WatcherGroup {
     fn create(&mut self, requests: &Requests, watcher: usize) {
         let options = &self.options[watcher];
         let start = self.start_revision(watcher);
-        let filter = |kind: &EventKind| match kind {
-            EventKind::Put => FilterType::Noput.into(),
-            EventKind::Delete => FilterType::Nodelete.into(),
-        };
         let request = WatchCreateRequest {
             key: options.keys.key.clone().into(),
             range_end: options.keys.range_end.clone().into(),
             start_revision: i64::try_from(start).unwrap_or(i64::MAX),
-            filters: options.without.iter().map(filter).collect(),
+            filters: options.without.iter().map(|kind| filter_without(*kind).into()).collect(),
             prev_kv: options.wants_previous,
             fragment: options.fragments,
             watch_id: self.next_id,
@@ -246,6 +242,8 @@ impl WatcherGroup {
         self.running.len() == self.watchers.len() && self.running.values().all(is_complete)
     }
 
+    /// Records one response in its watcher's session. Fragments are collected until the last one arrives. A watcher that a
+    /// compaction has canceled is created again. A response that breaks the watch protocol is an error.
     fn handle_response(&mut self, stream: &Stream, response: WatchResponse) -> Result<()> {
         let revision = number(response.header.as_ref().map_or(0, |header| header.revision))?;
         if response.watch_id == -1 {
@@ -306,7 +304,9 @@ impl WatcherGroup {
             }
         }
         let ids: Vec<i64> = self.running.keys().copied().collect();
-        ids.into_iter().for_each(|id| self.end_session(id));
+        for id in ids {
+            self.end_session(id);
+        }
     }
 }
 
@@ -336,4 +336,12 @@ fn event(received: mvccpb::Event) -> Result<Event> {
     };
     let changed = received.kv.as_ref().context("an event without a key")?;
     Ok(Event { kind, key: text(&changed.key), now: state(changed)?, previous: received.prev_kv.as_ref().map(state).transpose()? })
+}
+
+/// The filter that leaves out events of this kind.
+fn filter_without(kind: EventKind) -> FilterType {
+    match kind {
+        EventKind::Put => FilterType::Noput,
+        EventKind::Delete => FilterType::Nodelete,
+    }
 }

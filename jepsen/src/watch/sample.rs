@@ -88,7 +88,9 @@ fn watcher(name: &str, keys: Keys) -> Watcher {
 fn response(watcher: &Watcher, reference: &[Event], revisions: std::ops::RangeInclusive<Revision>) -> Response {
     let events = reference.iter().filter(|event| revisions.contains(&event.revision()) && watcher.wants(event)).cloned();
     let without_previous = |mut event: Event| {
-        event.previous = event.previous.filter(|_| watcher.wants_previous);
+        if !watcher.wants_previous {
+            event.previous = None;
+        }
         event
     };
     Response::Events { events: events.map(without_previous).collect(), fragments: 1 }

@@ -73,8 +73,8 @@ impl Timeline {
 
     /// All changes from one revision through another, in order.
     pub fn between(&self, from: Revision, through: Revision) -> impl Iterator<Item = &Event> {
-        // Avoid a range that ends before its start, which would panic.
-        self.commits.range(from..=through.max(from)).filter(move |_| from <= through).flat_map(|(_, events)| events)
+        // `range(from..=through)` would panic if `through` is before `from`.
+        self.commits.range(from..).take_while(move |(revision, _)| **revision <= through).flat_map(|(_, events)| events)
     }
 
     /// All revisions that changed a recorded key, with their changes.

@@ -160,7 +160,7 @@ impl Round {
 
 impl Worker {
     /// Sends a request, records it, and then pauses. Returns the response, if there was one.
-    pub async fn perform<C, A, E: Into<Failure>>(
+    pub async fn perform<C, A, E: Into<RequestFailure>>(
         &mut self,
         record: fn(Operation<C, A>) -> Record,
         call: C,
@@ -191,19 +191,19 @@ impl Worker {
 
 /// Why a request has no response.
 #[derive(Clone, Debug)]
-pub struct Failure {
+pub struct RequestFailure {
     /// Whether the request was certainly not applied, and never will be.
     pub is_refusal: bool,
     pub reason: String,
 }
 
-impl Failure {
+impl RequestFailure {
     fn outcome<A>(self) -> OperationOutcome<A> {
         if self.is_refusal { OperationOutcome::Refused(self.reason) } else { OperationOutcome::Unknown(self.reason) }
     }
 }
 
-impl From<Status> for Failure {
+impl From<Status> for RequestFailure {
     fn from(status: Status) -> Self {
         let is_refusal = match status.code() {
             Code::InvalidArgument
@@ -220,7 +220,7 @@ impl From<Status> for Failure {
     }
 }
 
-impl From<kube::Error> for Failure {
+impl From<kube::Error> for RequestFailure {
     fn from(error: kube::Error) -> Self {
         // A server error does not prove that the request was not applied.
         let is_refusal = matches!(&error, kube::Error::Api(status) if (400..500).contains(&status.code) && status.code != 408);

@@ -17,7 +17,7 @@ use super::{Round, objects::VALUE, run_all};
 use crate::{
     history::{
         Record,
-        object_watches::{Event, Kind, Session, Watcher},
+        object_watches::{Event, Session, WatchEventKind, Watcher},
     },
     wait::within,
 };
@@ -125,10 +125,9 @@ enum WatchEnd {
 
 /// Records events until the watch ends, or until [`LAST_CONFIG_MAP`] is created.
 async fn record_events(api: &Api<ConfigMap>, session: &mut Session) -> WatchEnd {
-    let is_expired = |code: u16| if code == 410 { WatchEnd::Expired } else { WatchEnd::Broken };
     let stream = match api.watch(&WatchParams::default(), &session.from.to_string()).await {
         Ok(stream) => stream,
-        Err(kube::Error::Api(status)) => return is_expired(status.code),
+        Err(kube::Error::Api(status)) => return end_for_status(status.code),
         Err(_) => {
             sleep(RETRY_DELAY).await;
             return WatchEnd::Broken;
@@ -137,16 +136,16 @@ async fn record_events(api: &Api<ConfigMap>, session: &mut Session) -> WatchEnd 
     let mut stream = stream.boxed();
     loop {
         let (kind, object) = match stream.try_next().await {
-            Ok(Some(WatchEvent::Added(object))) => (Kind::Added, object),
-            Ok(Some(WatchEvent::Modified(object))) => (Kind::Modified, object),
-            Ok(Some(WatchEvent::Deleted(object))) => (Kind::Deleted, object),
+            Ok(Some(WatchEvent::Added(object))) => (WatchEventKind::Added, object),
+            Ok(Some(WatchEvent::Modified(object))) => (WatchEventKind::Modified, object),
+            Ok(Some(WatchEvent::Deleted(object))) => (WatchEventKind::Deleted, object),
             Ok(Some(WatchEvent::Bookmark(bookmark))) => {
                 if let Ok(revision) = bookmark.metadata.resource_version.parse() {
-                    session.events.push(Event { kind: Kind::Bookmark, revision, name: String::new(), value: None });
+                    session.events.push(Event { kind: WatchEventKind::Bookmark, revision, name: String::new(), value: None });
                 }
                 continue;
             }
-            Ok(Some(WatchEvent::Error(status))) => return is_expired(status.code),
+            Ok(Some(WatchEvent::Error(status))) => return end_for_status(status.code),
             Ok(None) | Err(_) => return WatchEnd::Broken,
         };
         let revision = object.resource_version().and_then(|revision| revision.parse().ok()).unwrap_or(0);
@@ -158,4 +157,8 @@ async fn record_events(api: &Api<ConfigMap>, session: &mut Session) -> WatchEnd 
             return WatchEnd::Broken;
         }
     }
+}
+
+fn end_for_status(code: u16) -> WatchEnd {
+    if code == 410 { WatchEnd::Expired } else { WatchEnd::Broken }
 }

@@ -18,7 +18,7 @@ use rand::RngExt;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use super::{Failure, Round, Worker, run_all};
+use super::{RequestFailure, Round, Worker, run_all};
 use crate::history::{
     Record,
     objects::{Action, Call, ObjectResponse},
@@ -184,7 +184,7 @@ impl Client {
             let found = if by_list { api.list(&selector).await?.items.pop() } else { api.get_opt(&name).await? };
             Ok(found.as_ref().map_or(ObjectResponse::Gone, stored))
         };
-        let timed_out = Failure { is_refusal: false, reason: format!("no response within {READ_TIMEOUT:?}") };
+        let timed_out = RequestFailure { is_refusal: false, reason: format!("no response within {READ_TIMEOUT:?}") };
         let request = async { timeout(READ_TIMEOUT, reading).await.unwrap_or(Err(timed_out)) };
         self.worker.perform(Record::Object, call, request).await;
     }

@@ -48,7 +48,7 @@ pub struct Write {
 pub struct EventClock(AtomicU64);
 
 impl EventClock {
-    /// The time of an event. It is greater than that of all events that ended before.
+    /// The time of an event. It is greater than the time of every event that ended before.
     pub fn tick(&self) -> u64 {
         self.0.fetch_add(1, Ordering::SeqCst)
     }
@@ -66,7 +66,7 @@ pub struct PairKeys {
 }
 
 impl PairKeys {
-    pub fn of(run: &str, writer: usize, number: u64) -> Self {
+    pub fn new(run: &str, writer: usize, number: u64) -> Self {
         let base = format!("{run}/{writer}");
         Self {
             left: format!("{base}/{number}/left"),
@@ -158,7 +158,7 @@ impl Writers {
 }
 
 async fn write(run: &str, writer: usize, number: u64, client: &Client, clock: &EventClock) -> Write {
-    let keys = PairKeys::of(run, writer, number);
+    let keys = PairKeys::new(run, writer, number);
     let pairs = vec![(keys.left, keys.value.clone()), (keys.right, keys.value), (keys.register, number.to_string())];
     let invoked = clock.tick();
     let response = client.put_all(pairs).await;

@@ -40,7 +40,6 @@ fn pods(app: &str, version: u32) -> Value {
 /// # Errors
 /// When the objects cannot be created.
 pub async fn run(round: Round) -> Result<()> {
-    let selector = |app: &str| json!({ "matchLabels": { "app": app } });
     let deployment = json!({
         "metadata": { "name": ROLLED },
         "spec": {
@@ -85,4 +84,8 @@ async fn is_available(round: &Round, client: &Client) -> bool {
     let deployment = round.api::<Deployment>(client).get(ROLLED).await.ok();
     let available = deployment.and_then(|deployment| deployment.status?.available_replicas).unwrap_or(0);
     usize::try_from(available).is_ok_and(|available| available + MAX_UNAVAILABLE >= REPLICAS)
+}
+
+fn selector(app: &str) -> serde_json::Value {
+    json!({ "matchLabels": { "app": app } })
 }

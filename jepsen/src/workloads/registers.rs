@@ -105,12 +105,15 @@ fn put(key: &str, value: u64) -> PutRequest {
 }
 
 fn held(found: Option<&KeyValue>) -> client::Response<RegisterResponse> {
-    let number = |found: &KeyValue| std::str::from_utf8(&found.value).ok()?.parse().ok();
     match found {
         None => Ok(RegisterResponse::Holds(None)),
-        Some(found) => match number(found) {
+        Some(found) => match parse_number(found) {
             Some(value) => Ok(RegisterResponse::Holds(Some(value))),
             None => Err(Status::internal(format!("a register holds {:?}", found.value))),
         },
     }
+}
+
+fn parse_number(stored: &KeyValue) -> Option<u64> {
+    std::str::from_utf8(&stored.value).ok()?.parse().ok()
 }

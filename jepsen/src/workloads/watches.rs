@@ -37,19 +37,19 @@ fn watch_options(prefix: &str, first_revision: Revision) -> Vec<Vec<WatchOptions
     let key = |name: &str| format!("{prefix}{name}");
     let all = || all_keys(prefix);
     let without = |kind: EventKind, options: WatchOptions| WatchOptions { without: vec![kind], ..options };
-    let one = |name, of: &str| WatchOptions { wants_previous: false, ..WatchOptions::of(name, Keys::one(key(of))) };
+    let one = |name, of: &str| WatchOptions { wants_previous: false, ..WatchOptions::new(name, Keys::one(key(of))) };
     vec![
-        vec![WatchOptions { fragments: true, ..WatchOptions::of("all with fragments", all()) }],
-        vec![WatchOptions { start: first_revision, ..WatchOptions::of("all from the beginning", all()) }, one("one key", "k2")],
+        vec![WatchOptions { fragments: true, ..WatchOptions::new("all with fragments", all()) }],
+        vec![WatchOptions { start: first_revision, ..WatchOptions::new("all from the beginning", all()) }, one("one key", "k2")],
         vec![
-            without(EventKind::Put, WatchOptions::of("deletes", all())),
-            without(EventKind::Delete, WatchOptions { fragments: true, ..WatchOptions::of("puts", all()) }),
-            WatchOptions::of("a part", Keys::between(key("k2"), key("k5"))),
+            without(EventKind::Put, WatchOptions::new("deletes", all())),
+            without(EventKind::Delete, WatchOptions { fragments: true, ..WatchOptions::new("puts", all()) }),
+            WatchOptions::new("a part", Keys::between(key("k2"), key("k5"))),
         ],
         vec![
             without(EventKind::Put, one("deletes of one key", "k4")),
-            WatchOptions::of("to the end", Keys::between(key("k6"), "\0")),
-            WatchOptions::of("nothing", Keys::between(key("x"), key("y"))),
+            WatchOptions::new("to the end", Keys::between(key("k6"), "\0")),
+            WatchOptions::new("nothing", Keys::between(key("x"), key("y"))),
         ],
     ]
 }
@@ -82,13 +82,15 @@ pub async fn run(round: Round) -> Result<()> {
         round.stop.run_until_cancelled(sleep(LARGE_INTERVAL)).await;
     }
     // It reads the whole round from the past, or learns that its start has been compacted.
-    let late = WatchOptions { start: first_revision, ..WatchOptions::of("late", all_keys(&prefix)) };
+    let late = WatchOptions { start: first_revision, ..WatchOptions::new("late", all_keys(&prefix)) };
     recorders.push(Recorder::start(&round.access, 1, vec![late]));
     let mut operations = large.operations();
     for writer in writers {
         operations.extend(writer.await?);
     }
-    operations.into_iter().for_each(|operation| round.history.write(Record::Write(operation)));
+    for operation in operations {
+        round.history.write(Record::Write(operation));
+    }
     // When all leases have ended, there are no further changes.
     let last = within(LEASES_END_TIMEOUT, "the writers' leases end", || async {
         let found = client.range(under(&prefix)).await?;

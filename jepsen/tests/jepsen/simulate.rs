@@ -82,7 +82,7 @@ fn leases_expire_once_the_leadership_has_stopped_moving() {
 #[test]
 fn watches_have_all_nine_properties_while_masters_die_and_history_is_compacted() {
     let records = records("--seed 1 --masters 3 --faults kill,compact --workloads watches --time 20s");
-    let coverage = Coverage::of(&checkers::watches::history(&records));
+    let coverage = Coverage::measure(&checkers::watches::history(&records));
     assert_eq!(coverage.missing(), [""; 0], "too little happened: {coverage:?}");
 }
 

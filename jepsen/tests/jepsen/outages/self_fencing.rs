@@ -1,4 +1,4 @@
-//! With self-fencing, a pod with state moves off a node that is cut off. `Outage::run` fails if any pod runs on two nodes at once.
+//! With self-fencing, a stateful pod moves off a node that is cut off. `Outage::run` fails if any pod runs on two nodes at once.
 
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
