@@ -35,11 +35,7 @@ struct Reader {
 }
 
 fn is_for_tests(attributes: &[Attribute]) -> bool {
-    let is_test = |meta: &Meta| match meta {
-        Meta::List(list) if list.path.is_ident("cfg") => list.tokens.to_string().contains("test"),
-        _ => false,
-    };
-    attributes.iter().any(|attribute| is_test(&attribute.meta))
+    attributes.iter().any(|attribute| is_test_cfg(&attribute.meta))
 }
 
 /// The leaves of a `use` tree: the path of each, and its name in this file.
@@ -47,7 +43,11 @@ fn leaves(tree: &UseTree, path: &ModulePath, found: &mut Vec<(ModulePath, String
     let with = |name: String| path.iter().cloned().chain([name]).collect::<ModulePath>();
     match tree {
         UseTree::Path(one) => leaves(&one.tree, &with(one.ident.to_string()), found),
-        UseTree::Group(group) => group.items.iter().for_each(|tree| leaves(tree, path, found)),
+        UseTree::Group(group) => {
+            for tree in &group.items {
+                leaves(tree, path, found);
+            }
+        }
         UseTree::Name(name) if name.ident == "self" => found.push((path.clone(), path.last().cloned().unwrap_or_default())),
         UseTree::Name(name) => found.push((with(name.ident.to_string()), name.ident.to_string())),
         UseTree::Rename(name) => found.push((with(name.ident.to_string()), name.rename.to_string())),
@@ -157,7 +157,7 @@ impl<'ast> Visit<'ast> for Reader {
     }
 }
 
-/// Reads the file of a module and those of its child modules.
+/// Reads the files of a module and of its child modules.
 fn read(file: &Path, module: ModulePath, sources: &mut BTreeMap<ModulePath, (PathBuf, Source)>) {
     let text = std::fs::read_to_string(file).unwrap();
     let parsed = syn::parse_file(&text).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
@@ -180,26 +180,20 @@ fn read(file: &Path, module: ModulePath, sources: &mut BTreeMap<ModulePath, (Pat
 }
 
 /// The module that defines the item at `path`. Follows at most `steps` re-exports.
-fn definition(path: &[String], sources: &BTreeMap<ModulePath, (PathBuf, Source)>, steps: usize) -> Option<ModulePath> {
+fn defining_module(path: &[String], sources: &BTreeMap<ModulePath, (PathBuf, Source)>, steps: usize) -> Option<ModulePath> {
     let length = (0..=path.len()).rev().find(|length| sources.contains_key(&path[..*length]))?;
     let (module, rest) = path.split_at(length);
     let exported = rest.first().and_then(|name| sources[module].1.exports.get(name));
-    match exported.filter(|_| steps > 0) {
-        Some(exported) => definition(&[&exported[..], &rest[1..]].concat(), sources, steps - 1),
-        None => Some(module.to_vec()),
+    match exported {
+        Some(exported) if steps > 0 => defining_module(&[&exported[..], &rest[1..]].concat(), sources, steps - 1),
+        _ => Some(module.to_vec()),
     }
 }
 
 /// Groups of at least two modules that all reach each other through imports.
 fn circles(imports: &BTreeMap<ModulePath, BTreeSet<ModulePath>>) -> BTreeSet<BTreeSet<ModulePath>> {
-    let reachable = |start: &ModulePath| {
-        let (mut seen, mut next) = (BTreeSet::new(), vec![start]);
-        while let Some(module) = next.pop() {
-            next.extend(imports.get(module).into_iter().flatten().filter(|import| seen.insert((*import).clone())));
-        }
-        seen
-    };
-    let reach: BTreeMap<&ModulePath, BTreeSet<ModulePath>> = imports.keys().map(|module| (module, reachable(module))).collect();
+    let reach: BTreeMap<&ModulePath, BTreeSet<ModulePath>> =
+        imports.keys().map(|module| (module, reachable_from(module, imports))).collect();
     let circle = |module: &ModulePath| -> BTreeSet<ModulePath> {
         reach[module].iter().filter(|other| reach.get(other).is_some_and(|reach| reach.contains(module))).cloned().collect()
     };
@@ -213,7 +207,7 @@ fn circles_of(file: &Path, depth: usize) -> Vec<Vec<PathBuf>> {
     let outer = |module: &ModulePath| module[..module.len().min(depth)].to_vec();
     let mut imports = BTreeMap::<ModulePath, BTreeSet<ModulePath>>::new();
     for (module, (_, source)) in &sources {
-        let needed = source.imports.iter().filter_map(|path| definition(path, &sources, 8)).map(|other| outer(&other));
+        let needed = source.imports.iter().filter_map(|path| defining_module(path, &sources, 8)).map(|other| outer(&other));
         imports.entry(outer(module)).or_default().extend(needed.filter(|other| *other != outer(module)));
     }
     circles(&imports).into_iter().map(|circle| circle.into_iter().map(|module| sources[&module].0.clone()).collect()).collect()
@@ -275,4 +269,25 @@ mod tests {
         assert_eq!(circles_of(&dir.join("lib.rs"), TOP_LEVEL), [[dir.join("a/mod.rs"), dir.join("b.rs")]]);
         std::fs::remove_dir_all(dir).unwrap();
     }
+}
+
+fn is_test_cfg(meta: &Meta) -> bool {
+    match meta {
+        Meta::List(list) if list.path.is_ident("cfg") => list.tokens.to_string().contains("test"),
+        _ => false,
+    }
+}
+
+/// The modules that `start` imports, directly or through other modules.
+fn reachable_from(start: &ModulePath, imports: &BTreeMap<ModulePath, BTreeSet<ModulePath>>) -> BTreeSet<ModulePath> {
+    let mut seen = BTreeSet::new();
+    let mut to_visit = vec![start];
+    while let Some(module) = to_visit.pop() {
+        for import in imports.get(module).into_iter().flatten() {
+            if seen.insert(import.clone()) {
+                to_visit.push(import);
+            }
+        }
+    }
+    seen
 }

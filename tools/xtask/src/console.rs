@@ -7,7 +7,7 @@ use clap::Args;
 
 use crate::{clients, process, workspace};
 
-/// That of `engines` in `package.json`. Debian 12 and Ubuntu 24.04 have older ones.
+/// The version that `engines` in `package.json` requires. Debian 12 and Ubuntu 24.04 ship older versions.
 const OLDEST_NODE: [u32; 2] = [20, 19];
 const NODE_PACKAGE: &str = "nodejs=22";
 
@@ -25,7 +25,10 @@ pub fn run(args: &ConsoleArgs) -> Result<()> {
     let npm = |arguments: &[&str]| process::run(Command::new("npm").args(arguments).current_dir(&dir).env("PATH", &path));
     let lock = fs::read_to_string(dir.join("package-lock.json")).context("cannot read package-lock.json")?;
     workspace::install_once(&dir.join("node_modules"), &lock, |_| npm(&["ci", "--ignore-scripts", "--no-audit", "--no-fund"]))?;
-    args.scripts.iter().try_for_each(|script| npm(&["run", "--silent", script]))
+    for script in &args.scripts {
+        npm(&["run", "--silent", script])?;
+    }
+    Ok(())
 }
 
 /// The machine's own Node.js if it is recent, else one in the cache.

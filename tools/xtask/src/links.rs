@@ -12,9 +12,8 @@ fn links(text: &str) -> impl Iterator<Item = &str> {
 
 /// The words in backticks that look like a path into the sources.
 fn source_paths(text: &str) -> impl Iterator<Item = &str> {
-    let is_plain = |word: &&str| word.chars().all(|letter| letter.is_ascii_alphanumeric() || "/_-.".contains(letter));
     text.split('`')
-        .filter(is_plain)
+        .filter(|word| has_only_path_characters(word))
         .filter(|word| !word.starts_with(['/', '.']) && (word.contains("/src/") || word.contains("/tests/")))
 }
 
@@ -89,4 +88,8 @@ fn the_site_has_every_page_and_every_target_of_a_link() {
 fn anchors_come_from_headings_outside_code() {
     let text = "# `trireme up`, and 1,000 nodes\n```sh\n# a comment\n```\n## Dual-stack\n";
     assert_eq!(anchors(text), ["dual-stack", "trireme-up-and-1000-nodes"].map(str::to_owned).into());
+}
+
+fn has_only_path_characters(word: &str) -> bool {
+    word.chars().all(|letter| letter.is_ascii_alphanumeric() || "/_-.".contains(letter))
 }

@@ -52,7 +52,7 @@ struct Package {
 enum Content {
     Program(&'static str),
     File(&'static str),
-    /// Below a directory in `/usr/lib` whose name varies, such as that of the machine's architecture.
+    /// Below a directory in `/usr/lib` whose name varies, for example with the machine's architecture.
     Library(&'static str),
 }
 

@@ -42,7 +42,8 @@ pub struct PgoArgs {
 pub fn run(args: &PgoArgs) -> Result<()> {
     let merger = llvm_profdata()?;
     let dir = std::path::absolute(&args.dir)?;
-    let (counts, profile) = (dir.join("counts"), dir.join("merged.profdata"));
+    let counts = dir.join("counts");
+    let profile = dir.join("merged.profdata");
 
     eprintln!("Step 1 of 3: building with counters");
     let counting = build(args, &dir.join("counting"), &["-Cprofile-generate", COUNT_IN_FILE])?;

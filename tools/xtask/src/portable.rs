@@ -1,7 +1,7 @@
 //! Runs cargo with compilers whose programs run on every distribution that Trireme supports, for either processor.
 //!
 //! The compilers come from conda-forge. They link against glibc 2.28, whatever this machine has. The C++ library goes into the
-//! program, because that of RHEL 9 is older than RocksDB's compiler.
+//! program, because RHEL 9's C++ library is older than RocksDB's compiler.
 
 use std::{
     env, fs,
@@ -128,7 +128,9 @@ fn text(path: &Path) -> String {
 /// # Errors
 /// When the compilers cannot be installed, or cargo fails.
 pub fn run(args: &PortableArgs) -> Result<()> {
-    let (toolchain, processor, triple) = (Toolchain::provide()?, args.processor, args.processor.triple());
+    let toolchain = Toolchain::provide()?;
+    let processor = args.processor;
+    let triple = processor.triple();
     let mut cargo = Command::new(toolchain.program("cargo"));
     cargo.current_dir(workspace::root()).env("RUSTC", toolchain.program("rustc")).env("CARGO_BUILD_TARGET", &triple);
     // Name the compilers of every processor. All builds share the procedural macros, which are compiled for this machine and

@@ -75,7 +75,7 @@ mod tests {
         let page = r#"<script>const UNIT_DATA = [{"name": "a", "target": "", "duration": 1.5},
             {"name": "a", "target": " lib (test)", "duration": 2}]; const CONCURRENCY_DATA = [];"#;
         assert_eq!(crates(page).unwrap(), [("a".to_owned(), 1.5), ("a lib (test)".to_owned(), 2.0)]);
-        assert!(crates("<html>").is_err());
+        assert_eq!(crates("<html>").unwrap_err().to_string(), "cargo's page of timings has no UNIT_DATA");
         let report =
             r#"<testsuite name="a"><testcase name="b::c" classname="a" timestamp="2027-01-01" time="0.25"/></testsuite>"#;
         assert_eq!(super::tests(report), [("a b::c".to_owned(), 0.25)]);

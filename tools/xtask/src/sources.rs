@@ -21,25 +21,19 @@ const PHRASES: &[(&str, &str)] = &[
 
 /// The lines of a text that contain such a path, with their numbers.
 fn lines_with_machine_paths(text: &str) -> Vec<(usize, &str)> {
-    let starts_word = |line: &str, at: usize| {
-        line[..at].chars().next_back().is_none_or(|before| !before.is_alphanumeric() && !"_}>~.".contains(before))
-    };
-    let offends = |line: &str| MACHINE_PATHS.iter().any(|path| line.match_indices(path).any(|(at, _)| starts_word(line, at)));
-    text.lines().enumerate().filter(|(_, line)| offends(line)).map(|(index, line)| (index + 1, line)).collect()
+    text.lines().enumerate().filter(|(_, line)| has_machine_path(line)).map(|(index, line)| (index + 1, line)).collect()
 }
 
 /// The phrases in a text, each with the number of its line and what to write in its place.
 fn phrases(text: &str) -> Vec<(usize, &'static str, &'static str)> {
-    let is_word = |letter: Option<char>| letter.is_some_and(char::is_alphanumeric);
-    let contains = |line: &str, phrase: &str| {
-        let mut places = line.match_indices(phrase);
-        places.any(|(at, _)| !is_word(line[..at].chars().next_back()) && !is_word(line[at + phrase.len()..].chars().next()))
-    };
     let mut found = Vec::new();
     for (index, line) in text.lines().enumerate() {
         let line = line.to_lowercase();
         found.extend(
-            PHRASES.iter().filter(|(phrase, _)| contains(&line, phrase)).map(|(phrase, better)| (index + 1, *phrase, *better)),
+            PHRASES
+                .iter()
+                .filter(|(phrase, _)| contains_whole_words(&line, phrase))
+                .map(|(phrase, better)| (index + 1, *phrase, *better)),
         );
     }
     found
@@ -114,4 +108,21 @@ mod tests {
         let text = format!("// {phrase}\n// x{phrase}\n// {phrase}s\n// Read {}.\n", phrase.to_uppercase());
         assert_eq!(phrases(&text), [(1, phrase, better), (4, phrase, better)]);
     }
+}
+
+fn has_machine_path(line: &str) -> bool {
+    MACHINE_PATHS.iter().any(|path| line.match_indices(path).any(|(at, _)| starts_word(line, at)))
+}
+
+fn starts_word(line: &str, at: usize) -> bool {
+    line[..at].chars().next_back().is_none_or(|before| !before.is_alphanumeric() && !"_}>~.".contains(before))
+}
+
+/// Whether `phrase` occurs in `line` without a letter or digit directly before or after it.
+fn contains_whole_words(line: &str, phrase: &str) -> bool {
+    line.match_indices(phrase).any(|(at, _)| {
+        let before = line[..at].chars().next_back();
+        let after = line[at + phrase.len()..].chars().next();
+        !before.is_some_and(char::is_alphanumeric) && !after.is_some_and(char::is_alphanumeric)
+    })
 }

@@ -25,7 +25,7 @@ pub fn of_libraries(processor: Processor) -> Result<String> {
     Ok(document)
 }
 
-/// The licences of a crate, and those of the C libraries in its directories.
+/// The licences of a crate and of the C libraries in its directories.
 fn texts(dir: &Path) -> Result<Vec<String>> {
     let named = ["(", "-iname", "licen[cs]e*", "-o", "-iname", "copying*", "-o", "-iname", "notice*", ")"];
     let found = process::output(Command::new("find").arg(dir).args(["-maxdepth", "3", "-type", "f"]).args(named))?;

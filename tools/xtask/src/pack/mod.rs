@@ -55,7 +55,7 @@ pub fn run(args: &PackArgs) -> Result<()> {
 /// Has `bin` and `share`, to unpack into `/usr/local`. Like the other two, it is written beside `root`, and its name is returned.
 fn tarball(processor: Processor, root: &Path) -> Result<String> {
     let name = format!("trireme-{VERSION}-linux-{}.tar.gz", processor.debian_name());
-    // Without entries for directories, whose owners and modes tar would give to those of the machine.
+    // List only files, because tar would apply the owners and modes of directory entries to the machine's own directories.
     let listed = process::output(Command::new("find").args(["bin", "share", "-type", "f"]).current_dir(root.join("usr")))?;
     let mut tar = Command::new("tar");
     tar.args(["--create", "--gzip", "--owner=0", "--group=0", "--file"]).arg(root.with_file_name(&name));

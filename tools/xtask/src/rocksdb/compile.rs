@@ -18,7 +18,7 @@ use anyhow::{Context, Result, anyhow};
 
 use crate::process;
 
-/// The number of compiler runs. With fewer, the total processor time is a little lower, but each run needs more memory, and fewer
+/// The number of compiler runs. With fewer, the total CPU time is a little lower, but each run needs more memory, and fewer
 /// can run in parallel.
 const UNITS: usize = 6;
 /// The memory that the compiler needs for one unit, rounded up.
@@ -157,7 +157,10 @@ fn for_each_in_parallel(count: usize, threads: usize, job: impl Fn(usize) -> Res
     };
     thread::scope(|scope| {
         let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
-        workers.into_iter().try_for_each(|worker| worker.join().map_err(|_| anyhow!("a compiling thread panicked"))?)
+        for worker in workers {
+            worker.join().map_err(|_| anyhow!("a compiling thread panicked"))??;
+        }
+        Ok(())
     })
 }
 

@@ -190,7 +190,7 @@ mod tests {
         ]});
         assert_eq!(find_package(&metadata, PACKAGE).unwrap()["version"], "0.19.0+11.8.1");
         assert_eq!(package_dir(&metadata, "zstd-sys").unwrap(), Path::new("/crates/zstd-sys-1"));
-        assert!(find_package(&metadata, "lz4-sys").is_err());
+        assert_eq!(find_package(&metadata, "lz4-sys").unwrap_err().to_string(), "no crate of the workspace uses lz4-sys");
     }
 
     #[test]
