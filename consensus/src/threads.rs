@@ -87,7 +87,7 @@ impl Drop for Threads {
 /// A second thread keeps a long computation, such as decoding large entries, from delaying heartbeats. On a small machine it rarely
 /// has a CPU of its own, and waking it costs 8% of each write.
 fn worker_threads() -> usize {
-    if trireme_system::processors() > 2 { 2 } else { 1 }
+    if trireme_system::cpu_count() > 2 { 2 } else { 1 }
 }
 
 /// Raises the priority of the calling thread, if this process may do that.

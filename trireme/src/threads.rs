@@ -4,7 +4,7 @@ use std::io;
 
 use tokio::runtime::Builder;
 use trireme_consensus::Threads;
-use trireme_system::processors;
+use trireme_system::cpu_count;
 
 /// The threads of a master for work that must keep up however many requests there are, and must not delay them.
 pub struct MasterThreads {
@@ -35,11 +35,11 @@ pub fn of_command() -> Builder {
 /// Also limits how many large ranges this runtime reads at once. More would take longer in total, and would delay writes.
 pub fn of_master() -> Builder {
     let mut builder = of_command();
-    builder.max_blocking_threads((processors() * 2).max(8));
+    builder.max_blocking_threads((cpu_count() * 2).max(8));
     builder
 }
 
 /// Half of the processors. Moving a request from one thread to another costs more than it gains.
 fn workers() -> usize {
-    processors().div_ceil(2)
+    cpu_count().div_ceil(2)
 }

@@ -70,7 +70,7 @@ impl Totals {
 
 /// Runs each seed, and prints those that fail.
 pub fn try_seeds(args: &SimulateArgs, seeds: Range<u64>, output: &Path) -> Result<ExitCode> {
-    let jobs = args.jobs.map_or_else(trireme_system::processors, usize::from);
+    let jobs = args.jobs.map_or_else(trireme_system::cpu_count, usize::from);
     let seeds = &Mutex::new(seeds);
     let mut totals = Totals::default();
     thread::scope(|scope| {

@@ -7,7 +7,7 @@ use crate::machine::replaced_machine;
 const SIMULATED_PROCESSORS: usize = 2;
 
 /// How many CPUs this process may use. Finding that out reads files.
-pub fn processors() -> usize {
+pub fn cpu_count() -> usize {
     match replaced_machine() {
         None => std::thread::available_parallelism().map_or(1, NonZero::get),
         Some(_) => SIMULATED_PROCESSORS,

@@ -17,6 +17,6 @@ pub mod thread;
 
 pub use self::{
     blocking::{block_on_another_thread, spawn_blocking},
-    facts::{processors, read_system_file},
+    facts::{cpu_count, read_system_file},
     machine::{Connection, Listener, Machine, replace_machine, replaced_machine},
 };

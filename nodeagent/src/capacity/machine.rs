@@ -5,7 +5,7 @@ use std::{path::Path, time::Duration};
 use k8s_openapi::api::core::v1::NodeSystemInfo;
 use nix::time::ClockId;
 use trireme_containers::usage::{Memory, file_system};
-use trireme_system::{processors, read_system_file};
+use trireme_system::{cpu_count, read_system_file};
 
 use super::{allocatable::Capacity, eviction_thresholds::Availability};
 
@@ -19,7 +19,7 @@ pub enum Machine {
 
 /// The machine's resources.
 pub fn capacity(data_dir: Option<&Path>) -> Capacity {
-    let cpus = processors() as u64;
+    let cpus = cpu_count() as u64;
     let memory_bytes = meminfo_bytes("MemTotal").unwrap_or(1 << 30);
     let ephemeral_storage_bytes = file_system(data_dir.unwrap_or(Path::new("/"))).map_or(0, |disk| disk.capacity_bytes);
     Capacity { cpu_millis: cpus * 1000, memory_bytes, ephemeral_storage_bytes }

@@ -16,6 +16,6 @@ pub use state::Limits;
 /// Half of the cores, which is also how many threads the async runtime has.
 fn threads() -> usize {
     // Finding it out reads files.
-    static THREADS: LazyLock<usize> = LazyLock::new(|| trireme_system::processors().div_ceil(2));
+    static THREADS: LazyLock<usize> = LazyLock::new(|| trireme_system::cpu_count().div_ceil(2));
     *THREADS
 }
