@@ -55,7 +55,7 @@ impl SnapshotSettings {
             credentials_file: self.snapshot_s3_credentials.clone(),
         };
         Ok(Some(Schedule {
-            place: SnapshotLocation::parse(to, s3).with_context(|| format!("--snapshot-to {to}"))?,
+            location: SnapshotLocation::parse(to, s3).with_context(|| format!("--snapshot-to {to}"))?,
             interval: self.snapshot_interval.unwrap_or(DEFAULT_INTERVAL),
             keep: self.snapshot_keep.unwrap_or(DEFAULT_KEEP).into(),
             cluster_id: cluster_id.to_owned(),

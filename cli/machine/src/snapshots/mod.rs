@@ -62,7 +62,7 @@ impl Metrics {
 }
 
 pub struct Schedule {
-    pub place: SnapshotLocation,
+    pub location: SnapshotLocation,
     pub interval: SignedDuration,
     /// At least 1.
     pub keep: usize,
@@ -82,7 +82,7 @@ impl Schedule {
             let leadership = consensus.leadership_now();
             let pause = if leadership.leader.is_none() {
                 ELECTION_PAUSE
-            } else if matches!(self.place, SnapshotLocation::Bucket(_)) && leadership.leading().is_none() {
+            } else if matches!(self.location, SnapshotLocation::Bucket(_)) && leadership.leading().is_none() {
                 retry_pause
             } else {
                 self.save_if_due(&consensus).await.unwrap_or_else(|error| {
@@ -98,14 +98,14 @@ impl Schedule {
     /// Returns how long it is until the next one.
     async fn save_if_due(&self, consensus: &Arc<Consensus>) -> Result<Duration> {
         let now = SystemClock.now();
-        let mut saved = self.own_among(self.place.list().await?, now);
+        let mut saved = self.own_among(self.location.list().await?, now);
         let mut newest = saved.iter().rfind(|saved| saved.cluster_id == self.cluster_id).map(|saved| saved.taken);
         if newest.is_none_or(|taken| now.duration_since(taken) >= self.interval) {
             // A master that is cut off must not replace good snapshots with copies of an old state.
             consensus.read_barrier().await?;
             let name = Occasion::Scheduled.file_name(&self.cluster_id, now);
             let state = consensus.state_machine().clone();
-            self.place.save(&name, &self.data_dir, move |file| export(&state, file, now).map(drop)).await?;
+            self.location.save(&name, &self.data_dir, move |file| export(&state, file, now).map(drop)).await?;
             info!(name, "saved a scheduled snapshot");
             saved.extend(Saved::among([name]));
             newest = Some(now);
@@ -113,7 +113,7 @@ impl Schedule {
         let newest = newest.unwrap_or(now);
         self.metrics.newest_seconds.set(newest.as_second());
         for old in saved.iter().rev().skip(self.keep) {
-            self.place.delete(&old.name).await?;
+            self.location.delete(&old.name).await?;
         }
         Ok(Duration::try_from(self.interval - SystemClock.now().duration_since(newest)).unwrap_or_default())
     }
@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn retention_sees_only_the_scheduled_snapshots_of_its_cluster() {
         let schedule = Schedule {
-            place: SnapshotLocation::Directory(PathBuf::new()),
+            location: SnapshotLocation::Directory(PathBuf::new()),
             interval: SignedDuration::from_hours(1),
             keep: 1,
             cluster_id: "prod-r5".to_owned(),

@@ -41,7 +41,7 @@ impl Hierarchy {
             if self.version == Version::V2 {
                 enable_controllers(&parent)?;
             } else if self.has_v1_controller("cpuset") {
-                inherit_processors(&parent, &child)?;
+                inherit_cpus(&parent, &child)?;
             }
             parent = child;
         }
@@ -69,7 +69,7 @@ fn enable_controllers(dir: &Path) -> io::Result<()> {
 }
 
 /// A new cpuset of v1 has no CPUs and no memory, and takes no process.
-fn inherit_processors(parent: &Path, child: &Path) -> io::Result<()> {
+fn inherit_cpus(parent: &Path, child: &Path) -> io::Result<()> {
     for file in ["cpuset.cpus", "cpuset.mems"] {
         if fs::read_to_string(child.join(file))?.trim().is_empty() {
             fs::write(child.join(file), fs::read(parent.join(file))?)?;
