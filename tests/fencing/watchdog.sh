@@ -38,7 +38,7 @@ TRIREME_SELF_FENCING=$(echo /dev/watchdog?) trireme up --detach --runtime hollow
 trap 'trireme down' EXIT
 wait_for_agent
 trireme kill node-1
-expect_no_reset 'after the crash of an agent that had no pod with state'
+expect_no_reset 'after the crash of an agent that had no stateful pod'
 
 trireme start node-1
 kubectl apply --filename - <<'END'

@@ -44,7 +44,7 @@ pub async fn attempt(cloud: &Cloud, node: &Node) -> Result<(), NotOff> {
         sleep(POLL_INTERVAL).await;
     }
     tracing::info!(node = node_name, "the node's lease has ended; its pods and volumes will move");
-    let message = "The node has stopped its pods with state. They and their volumes will move to other nodes";
+    let message = "The node has stopped its stateful pods. They and their volumes will move to other nodes";
     cloud.recorder.event(node, EventKind::Normal, "Fenced", message);
     Ok(())
 }

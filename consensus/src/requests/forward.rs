@@ -258,7 +258,8 @@ impl Drop for ForwardStream {
     }
 }
 
-/// Responds to the callers. Their writes must be applied here first, and one wait for all of them is far less work than one for each.
+/// Responds to the callers. Their writes must be applied here first, and one wait for all of them is far less work than one for
+/// each.
 async fn respond_to_callers(
     answered: Vec<(oneshot::Sender<ProposalOutcome>, ProposalOutcome)>,
     mut applied: watch::Receiver<Applied>,

@@ -74,7 +74,7 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(10);
 
     #[tokio::test(start_paused = true)]
-    async fn a_stream_ends_when_an_response_is_overdue() {
+    async fn a_stream_ends_when_a_response_is_overdue() {
         let unanswered = Unanswered::default();
         let after = |seconds, response: u32| async move {
             tokio::time::sleep(Duration::from_secs(seconds)).await;

@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_without_an_response_may_take_effect_late_or_never() {
+    fn a_write_without_a_response_may_take_effect_late_or_never() {
         let write = interval(0, None, Call::Write(1));
         for reads in [[0, 0], [0, 1], [1, 1]] {
             let history = [write.clone(), interval(5, 6, Call::Read(reads[0])), interval(7, 8, Call::Read(reads[1]))];

@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_call_without_an_response_may_have_had_its_effect() {
+    async fn a_call_without_a_response_may_have_had_its_effect() {
         let silence = std::future::pending::<Result<Response<()>, Status>>();
         let error = response_of("disks", "NodeStageVolume", Duration::from_secs(120), silence).await.unwrap_err();
         let expected =

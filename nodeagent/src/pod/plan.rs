@@ -79,8 +79,8 @@ pub enum TerminalPhase {
 pub enum Decision {
     /// Do these steps, and decide again at the latest at the given time.
     Continue { steps: Vec<PodAction>, wake_at: Option<Timestamp> },
-    /// Stop the pod. `failure` is set only if this decision fails the pod, at its deadline. An earlier failure, such as a rejection
-    /// or an eviction, is already in `TrackedPod::failure`.
+    /// Stop the pod. `failure` is set only if this decision fails the pod, at its deadline. An earlier failure, such as a
+    /// rejection or an eviction, is already in `TrackedPod::failure`.
     Terminate { failure: Option<PodFailure> },
 }
 

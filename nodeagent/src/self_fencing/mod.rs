@@ -1,4 +1,4 @@
-//! Self-fencing: a node that may have been given up stops its pods with state, so that the leader can start them elsewhere.
+//! Self-fencing: a node that may have been given up stops its stateful pods, so that the leader can start them elsewhere.
 //! [`trireme_placement::self_fencing`] has the protocol, and [`crate::fence`] the state.
 //!
 //! `lease.rs` renews the lease, with the help of `peers.rs`. `pods.rs` decides which pods depend on it. This file stops those
@@ -26,7 +26,7 @@ use crate::{
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Keeps the lease, and stops the pods with state whenever it ends.
+/// Keeps the lease, and stops the stateful pods whenever it ends.
 ///
 /// # Errors
 /// If the watchdog cannot be used.
@@ -57,8 +57,8 @@ async fn enforce_lease(agent: &AgentContext, fence: &Fence) {
         }
         if !is_stopping_pods {
             is_stopping_pods = true;
-            tracing::warn!(pods = pods.len(), "the self-fencing lease has ended; stopping the pods with state");
-            let message = "The node was cut off from the cluster, and has stopped its pods with state";
+            tracing::warn!(pods = pods.len(), "the self-fencing lease has ended; stopping the stateful pods");
+            let message = "The node was cut off from the cluster, and has stopped its stateful pods";
             agent.recorder.node(&agent.config.name, EventKind::Warning, SELF_FENCED, message);
         }
         for uid in &pods {

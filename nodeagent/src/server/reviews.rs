@@ -137,7 +137,7 @@ mod tests {
     const START: Timestamp = Timestamp::UNIX_EPOCH;
 
     #[tokio::test]
-    async fn an_response_is_reused_for_the_same_question_until_it_is_old_and_an_error_never() {
+    async fn a_response_is_reused_for_the_same_question_until_it_is_old_and_an_error_never() {
         let api = FakeApi::default();
         let reviews = Reviews::new(api.client(), "n1".to_owned());
         let allows = async |name: &str, subresource, now| {

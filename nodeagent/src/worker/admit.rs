@@ -29,8 +29,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 impl Worker {
-    /// Invariant: a pod is checked once. A start time in its status shows that the check is over, whatever has happened to the node
-    /// since. A rejected pod has one too, but its phase keeps it from starting.
+    /// Invariant: a pod is checked once. A start time in its status shows that the check is over, whatever has happened to the
+    /// node since. A rejected pod has one too, but its phase keeps it from starting.
     pub fn adopt_if_started(&mut self) {
         let pod = Arc::clone(&self.last_seen_pod);
         if pod.status.as_ref().is_some_and(|status| status.start_time.is_some()) {

@@ -142,9 +142,9 @@ impl Worker {
     /// Each call begins with what the runtime reports, and not with what the last call intended. So a failed step is simply tried
     /// again, and a restarted agent continues with the containers that it finds.
     ///
-    /// Waits inside [`Self::interruptible`], such as an image pull, end when the pod must stop or the agent shuts down. Others run
-    /// to their end, such as creating the sandbox, fetching ConfigMaps and Secrets, and creating or starting a container. The steps
-    /// are boxed, because most of them are rare and have large futures.
+    /// Waits inside [`Self::interruptible`], such as an image pull, end when the pod must stop or the agent shuts down. Others
+    /// run to their end, such as creating the sandbox, fetching ConfigMaps and Secrets, and creating or starting a container. The
+    /// steps are boxed, because most of them are rare and have large futures.
     async fn sync_pod(&mut self) -> Result<NextSync, Finished> {
         let DesiredPod { pod, presence, kill_request } = self.desired.borrow_and_update().clone();
         if !images(&self.last_seen_pod).eq(images(&pod)) {

@@ -63,7 +63,7 @@ pub fn difference(expected: &[String], found: &[String]) -> String {
 }
 
 #[test]
-fn every_case_has_an_response_and_every_response_a_case() {
+fn every_case_has_a_response_and_every_response_a_case() {
     use crate::node::NodeKind;
 
     let cases = case::load();

@@ -125,14 +125,15 @@ fn check_size(range: IpCidr) -> Result<()> {
 /// 1. While another master leads, a [`Standby`] keeps the informers and the scheduler's view filled.
 /// 2. When this master is elected, it waits until all earlier writes have an outcome, and reads the newest resourceVersion.
 /// 3. It starts the loops. They act once their informers have reached that resourceVersion.
-/// 4. It cancels all loops when it loses the leadership or its quorum, when its watch cache stalls, or when any loop ends. Then it
+/// 4. It cancels all loops when it loses the leadership or its quorum, when its watch cache stalls, or when any loop ends. Then
+/// it
 ///    starts again at step 1.
 ///
 /// # Guarantees
 ///
-/// Each write of a loop carries the term in which the loop started, and the store rejects it in any other term. So a deposed leader
-/// changes nothing, even if it has not noticed the election yet. A master that loses its quorum for a moment can lead again in the
-/// same term. The term does not reject the writes of its old loops then, which is why step 2 waits for them.
+/// Each write of a loop carries the term in which the loop started, and the store rejects it in any other term. So a deposed
+/// leader changes nothing, even if it has not noticed the election yet. A master that loses its quorum for a moment can lead
+/// again in the same term. The term does not reject the writes of its old loops then, which is why step 2 waits for them.
 ///
 /// # Caveats
 ///

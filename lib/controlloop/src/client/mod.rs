@@ -8,7 +8,8 @@
 //!    master responds to pings.
 //! 3. From these reports, the state machine in [`failover`] decides when the client leaves the master. It also lengthens the
 //!    timeouts while the masters are busy.
-//! 4. To leave, [`Masters`] closes the connection. Its requests and watches fail, and the next request connects to the next master.
+//! 4. To leave, [`Masters`] closes the connection. Its requests and watches fail, and the next request connects to the next
+//!    master.
 //!
 //! # Guarantees
 //!

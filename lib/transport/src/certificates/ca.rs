@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_ca_is_created_once_and_issues_valid_certificates() {
+    fn a_ca_is_created_once_and_issues_valid_certificates() {
         let dir = tempfile::tempdir().unwrap();
         let now: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
         let authority = CertificateAuthority::open(dir.path(), now).unwrap();
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ca_without_a_key_is_an_error() {
+    fn a_ca_without_a_key_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
         let now = "2026-01-01T00:00:00Z".parse().unwrap();
         CertificateAuthority::open(dir.path(), now).unwrap();

@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_peer_that_owes_an_response_is_silent() {
+    fn only_a_peer_that_owes_a_response_is_silent() {
         let is_silent = |repetitions, unanswered_probes, last_response_s: u32| {
             let mut information = TcpInformation { bytes: [0; 8], numbers: [0; 13] };
             information.bytes[2..4].copy_from_slice(&[repetitions, unanswered_probes]);
