@@ -51,7 +51,6 @@ fn raft_config(config: &MasterConfig, voters: &BTreeSet<MemberId>) -> Result<Con
     } else {
         timing.election_timeouts(config.member_id, voters)
     };
-    let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let config = Config {
         cluster_name: config.cluster_id.clone(),
         heartbeat_interval: millis(timing.heartbeat),
@@ -72,4 +71,8 @@ fn raft_config(config: &MasterConfig, voters: &BTreeSet<MemberId>) -> Result<Con
         ..Config::default()
     };
     config.validate().map_err(|error| ConsensusError::Configuration(error.to_string()))
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -49,9 +49,10 @@ impl Timing {
         let shortest = self.election_timeout_min;
         let longest = self.election_timeout_max;
         let parts = u32::try_from(voters.len()).unwrap_or(u32::MAX);
-        let start_of = |part| shortest + (longest - shortest) * part / parts;
-        let own = voters.iter().zip(0..).find(|(voter, _)| **voter == own);
-        own.map_or(shortest..longest, |(_, part)| start_of(part)..start_of(part + 1))
+        let Some(position) = voters.iter().position(|voter| *voter == own) else { return shortest..longest };
+        let part = u32::try_from(position).unwrap_or(u32::MAX);
+        let width = longest - shortest;
+        shortest + width * part / parts..shortest + width * (part + 1) / parts
     }
 
     /// The election timeouts of a tie-breaker follow those of all other voters, so it wins only if none of them can.

@@ -50,17 +50,16 @@ fn checksum(bytes: &[u8]) -> [u8; CHECKSUM_BYTES] {
 }
 
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, CodecError> {
-    let malformed = |error: EncodeError| CodecError::Malformed(error.to_string());
     // Records stay in memory for a while. One that grew step by step would take up to twice its size.
     let mut size = SizeWriter::default();
-    bincode::serde::encode_into_writer(value, &mut size, bincode::config::standard()).map_err(malformed)?;
+    bincode::serde::encode_into_writer(value, &mut size, bincode::config::standard()).map_err(encoding_failed)?;
     let size_bytes = 1 + size.bytes_written + CHECKSUM_BYTES;
     if size_bytes > LIMIT_BYTES {
         return Err(CodecError::TooLong);
     }
     let mut record = Vec::with_capacity(size_bytes);
     record.push(VERSION);
-    bincode::serde::encode_into_std_write(value, &mut record, bincode::config::standard()).map_err(malformed)?;
+    bincode::serde::encode_into_std_write(value, &mut record, bincode::config::standard()).map_err(encoding_failed)?;
     let sum = checksum(&record);
     record.extend_from_slice(&sum);
     Ok(record)
@@ -107,4 +106,8 @@ pub fn decode<T: DeserializeOwned>(record: &[u8]) -> Result<T, CodecError> {
         return Err(CodecError::Malformed(format!("{} bytes are left over", payload.len() - used)));
     }
     Ok(value)
+}
+
+fn encoding_failed(error: EncodeError) -> CodecError {
+    CodecError::Malformed(error.to_string())
 }

@@ -35,8 +35,12 @@ pub(crate) enum BatchLocation {
 }
 
 fn size_bytes(batch: &EventBatch) -> usize {
-    let previous = |event: &Event| event.previous.as_ref().map_or(0, |previous| previous.value.len());
-    batch.events.iter().map(|event| event.key_value.key.len() + event.key_value.value.len() + previous(event)).sum()
+    batch.events.iter().map(event_bytes).sum()
+}
+
+fn event_bytes(event: &Event) -> usize {
+    let previous = event.previous.as_ref().map_or(0, |previous| previous.value.len());
+    event.key_value.key.len() + event.key_value.value.len() + previous
 }
 
 impl EventHub {

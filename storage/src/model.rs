@@ -255,12 +255,7 @@ impl Transaction {
 
     /// True if the transaction changes nothing in either branch and has no fence. Then it does not need to go through the log.
     pub fn is_read_only(&self) -> bool {
-        let reads = |operation: &Operation| match operation {
-            Operation::Range(_) => true,
-            Operation::Put { .. } | Operation::Delete { .. } | Operation::NextRevision => false,
-            Operation::Transaction(nested) => nested.is_read_only(),
-        };
-        self.fence.is_none() && self.success.iter().chain(&self.failure).all(reads)
+        self.fence.is_none() && self.success.iter().chain(&self.failure).all(only_reads)
     }
 }
 
@@ -303,4 +298,12 @@ pub enum EventKind {
 pub struct EventBatch {
     pub revision: Revision,
     pub events: Arc<[Event]>,
+}
+
+fn only_reads(operation: &Operation) -> bool {
+    match operation {
+        Operation::Range(_) => true,
+        Operation::Put { .. } | Operation::Delete { .. } | Operation::NextRevision => false,
+        Operation::Transaction(nested) => nested.is_read_only(),
+    }
 }

@@ -76,15 +76,14 @@ fn assign_to(engine: &dyn Engine, cluster: &NewCluster<'_>) -> Result<(), StoreE
 
 /// Writes the first revisions of the new history, and marks everything before them as compacted.
 fn start_history(machine: &StateMachine, cluster: &NewCluster<'_>) -> Result<(), StoreError> {
-    let transact = |operation| Command::Transact(Transaction { success: vec![operation], ..Transaction::default() });
     let mut marker = MARKER_KEY.to_owned();
     while machine.range(&RangeRequest::new(KeyRange::One(marker.clone().into())))?.count > 0 {
         marker.push('+');
     }
     let start = machine.revision();
     let commands = vec![
-        transact(Operation::put(marker.clone(), format!("from revision {}", start.0 - cluster.bump_revision))),
-        transact(Operation::delete(marker)),
+        transaction_of(Operation::put(marker.clone(), format!("from revision {}", start.0 - cluster.bump_revision))),
+        transaction_of(Operation::delete(marker)),
         Command::Compact(start.next().next()),
     ];
     let entries = vec![ApplyEntry { term: Term(0), commands }];
@@ -94,6 +93,10 @@ fn start_history(machine: &StateMachine, cluster: &NewCluster<'_>) -> Result<(),
     }
     assert_eq!(machine.compacted_revision(), machine.revision(), "the history starts with the restore");
     Ok(())
+}
+
+fn transaction_of(operation: Operation) -> Command {
+    Command::Transact(Transaction { success: vec![operation], ..Transaction::default() })
 }
 
 #[cfg(test)]

@@ -50,11 +50,7 @@ pub struct Cli {
 
 /// The whole command line. `trireme node` has either settings or a sub-command, which clap's macros cannot express.
 pub fn definition() -> clap::Command {
-    let with_changes = |node: clap::Command| {
-        let node = NodeCommand::augment_subcommands(node).subcommand_required(false).arg_required_else_help(false);
-        node.subcommand_negates_reqs(true).args_conflicts_with_subcommands(true)
-    };
-    Cli::command().mut_subcommands(|command| if command.get_name() == "node" { with_changes(command) } else { command })
+    Cli::command().mut_subcommands(|command| if command.get_name() == "node" { with_node_subcommands(command) } else { command })
 }
 
 /// Prints the help or the mistake and exits, if that is what the arguments call for.
@@ -75,12 +71,11 @@ pub fn parse(arguments: Vec<OsString>) -> Result<Command, clap::Error> {
 pub fn setting_names() -> SettingNames {
     let commands = Cli::command();
     let flags_of = |name: &str| commands.find_subcommand(name).into_iter().flat_map(clap::Command::get_arguments);
-    let name_of = |flag: &Arg| flag.get_long().map(str::to_owned);
     let lists = flags_of("master").chain(flags_of("node")).filter(|flag| flag.get_value_delimiter().is_some());
     SettingNames {
-        master: flags_of("master").filter_map(name_of).collect(),
-        node: flags_of("node").filter_map(name_of).collect(),
-        lists: lists.filter_map(name_of).chain(unused::MAPS.map(str::to_owned)).collect(),
+        master: flags_of("master").filter_map(long_name).collect(),
+        node: flags_of("node").filter_map(long_name).collect(),
+        lists: lists.filter_map(long_name).chain(unused::MAPS.map(str::to_owned)).collect(),
     }
 }
 
@@ -384,6 +379,15 @@ pub enum ConfigCommand {
 pub struct VersionArgs {
     #[arg(short, long, value_enum, default_value_t = OutputFormat::Table)]
     pub output: OutputFormat,
+}
+
+fn with_node_subcommands(node: clap::Command) -> clap::Command {
+    let node = NodeCommand::augment_subcommands(node).subcommand_required(false).arg_required_else_help(false);
+    node.subcommand_negates_reqs(true).args_conflicts_with_subcommands(true)
+}
+
+fn long_name(flag: &Arg) -> Option<String> {
+    flag.get_long().map(str::to_owned)
 }
 
 #[cfg(test)]

@@ -50,11 +50,7 @@ fn filter(level: &str) -> Result<EnvFilter> {
 /// Starts logging for the whole process.
 pub fn start(args: &LogArgs) -> Result<()> {
     let filter = filter(&args.log_level)?;
-    let open = |path: &PathBuf| {
-        let opened = OpenOptions::new().create(true).append(true).open(path);
-        opened.with_context(|| format!("cannot open the log file {}", path.display()))
-    };
-    let file = args.log_file.as_ref().map(open).transpose()?;
+    let file = args.log_file.as_deref().map(open_log_file).transpose()?;
     let writer = log_writer::start(file).context("cannot start the thread that writes the log")?;
     // The formatter would report its own errors directly on standard error, which may hang.
     let lines = tracing_subscriber::fmt::layer().with_writer(writer).with_ansi(false).log_internal_errors(false);
@@ -82,6 +78,11 @@ impl LogArgs {
         let spans = SpanArgs { tracing_endpoint: None, tracing_ratio: spans::DEFAULT_RATIO };
         Self { log_format: LogFormat::Human, log_level: DEFAULT_FILTER.to_owned(), log_file: None, spans }
     }
+}
+
+fn open_log_file(path: &std::path::Path) -> Result<std::fs::File> {
+    let opened = OpenOptions::new().create(true).append(true).open(path);
+    opened.with_context(|| format!("cannot open the log file {}", path.display()))
 }
 
 #[cfg(test)]

@@ -132,8 +132,7 @@ impl Bootstrap {
         let own = self.hashes.own(&[])?;
         let fetching = self.hashes.fetch(Addressee::new(status.member_id, member), &[]);
         let Ok(Ok(theirs)) = tokio::time::timeout(RESPONSE_TIMEOUT, fetching).await else { return Ok(false) };
-        let is_initial = |applied: Option<u64>| applied.unwrap_or(0) == 0;
-        if is_initial(own.applied) && is_initial(theirs.applied) && own.newest != theirs.newest {
+        if has_applied_nothing(own.applied) && has_applied_nothing(theirs.applied) && own.newest != theirs.newest {
             let own = own.newest.0.0;
             let theirs = theirs.newest.0.0;
             return Err(ConsensusError::OtherInitialState { name: member.name.clone(), own, theirs });
@@ -152,4 +151,8 @@ async fn initialize(raft: &Raft, members: BTreeMap<MemberId, Member>) -> Result<
         Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
         Err(error) => Err(ConsensusError::Configuration(error.to_string())),
     }
+}
+
+fn has_applied_nothing(applied: Option<u64>) -> bool {
+    applied.unwrap_or(0) == 0
 }

@@ -122,13 +122,12 @@ impl MembershipChanges {
     /// The new record of a member that registers; `None` if nothing changes.
     async fn check_registration(&self, request: &JoinRequest) -> Result<Option<(MemberId, Member)>, ConsensusError> {
         let id = MemberId(request.node_id);
-        let known = |stored: &StoredMembership| stored.membership().get_node(&id).cloned();
-        let Some(member) = known(&self.context.stored_membership()) else {
+        let Some(member) = self.context.stored_membership().membership().get_node(&id).cloned() else {
             // This response ends a member permanently, so it must come from the current leader, not from a deposed one.
             let committed = self.read_index.get().await.map_err(|error| ConsensusError::NoLeader(error.to_string()))?;
             let stored = self.context.stored_membership();
             let newest = stored.log_id().as_ref().map_or(0, |log_id| log_id.index);
-            if known(&stored).is_some() || newest > committed || newest < request.membership_index {
+            if stored.membership().get_node(&id).is_some() || newest > committed || newest < request.membership_index {
                 return Err(ConsensusError::NoLeader("the members are changing".to_owned()));
             }
             return Err(Refusal::NotMember(id).into());

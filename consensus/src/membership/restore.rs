@@ -93,9 +93,8 @@ pub fn check_restored(
     }
     let applied = state_machine.applied().as_deref().map(records::decode_applied).transpose()?.unwrap_or_default();
     let has_started = applied.last.is_none_or(|last| last.index > 0) || log.bounds().last.is_some();
-    let address = |(id, member): (&MemberId, &Member)| (*id, member.address.clone());
-    let restored: BTreeMap<MemberId, String> = applied.membership.nodes().map(address).collect();
-    let configured: BTreeMap<MemberId, String> = members.iter().map(address).collect();
+    let restored: BTreeMap<MemberId, String> = applied.membership.nodes().map(id_and_address).collect();
+    let configured: BTreeMap<MemberId, String> = members.iter().map(id_and_address).collect();
     if !has_started && restored != configured {
         let restored = describe(applied.membership.nodes().map(|(_, member)| member));
         let configured = describe(members.values());
@@ -104,4 +103,8 @@ pub fn check_restored(
         )));
     }
     Ok(true)
+}
+
+fn id_and_address((id, member): (&MemberId, &Member)) -> (MemberId, String) {
+    (*id, member.address.clone())
 }

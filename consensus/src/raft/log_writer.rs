@@ -113,9 +113,8 @@ impl Writer {
 
     /// Queues an operation. Its `done` receives the result, or is dropped if the thread has ended.
     pub fn submit(&self, operation: Operation) -> io::Result<()> {
-        let stopped = || io::Error::other("the log writer has stopped");
-        let operations = self.thread.operations.as_ref().ok_or_else(stopped)?;
-        operations.send(operation).map_err(|_| stopped())
+        let operations = self.thread.operations.as_ref().ok_or_else(writer_stopped)?;
+        operations.send(operation).map_err(|_| writer_stopped())
     }
 
     /// The writer's state, for those who must not keep the thread running.
@@ -248,4 +247,8 @@ fn copy_result(result: &io::Result<()>) -> io::Result<()> {
         Ok(()) => Ok(()),
         Err(error) => Err(io::Error::new(error.kind(), error.to_string())),
     }
+}
+
+fn writer_stopped() -> io::Error {
+    io::Error::other("the log writer has stopped")
 }

@@ -93,8 +93,11 @@ impl<Q: Question> Questions<Q> {
     fn queue_of(&self, addressee: Addressee<'_>) -> mpsc::Sender<(Q, Caller<Q>)> {
         let Addressee { id, address, dir } = addressee;
         let mut askers = self.askers.lock();
-        let is_usable = |asker: &&Asker<Q>| asker.address == address && asker.dir == dir && !asker.queue.is_closed();
-        if let Some(asker) = askers.get(&id).filter(is_usable) {
+        if let Some(asker) = askers.get(&id)
+            && asker.address == address
+            && asker.dir == dir
+            && !asker.queue.is_closed()
+        {
             return asker.queue.clone();
         }
         let (queue, waiting) = mpsc::channel(MAX_UNANSWERED);

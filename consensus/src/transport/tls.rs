@@ -64,13 +64,8 @@ impl TlsEnds {
         let certificate = LiveCertificate::new(&tls.ca_pem, &tls.credentials).map_err(unusable)?;
         let mut server = certificate.server(ClientCertificates::Required).map_err(unusable)?;
         server.alpn_protocols = vec![FRAMES.to_vec(), GRPC.to_vec()];
-        let client = |protocols: Vec<Vec<u8>>| {
-            let mut client = certificate.client().map_err(unusable)?;
-            client.alpn_protocols = protocols;
-            Ok(Arc::new(client))
-        };
-        let grpc_client = client(vec![GRPC.to_vec()])?;
-        let frames_client = client(server.alpn_protocols.clone())?;
+        let grpc_client = client_config(&certificate, vec![GRPC.to_vec()])?;
+        let frames_client = client_config(&certificate, server.alpn_protocols.clone())?;
         Ok(Self { server: Arc::new(server), grpc_client, frames_client, certificate, name })
     }
 
@@ -96,4 +91,10 @@ fn check_name(credentials: &Credentials, name: &ServerName<'_>) -> Result<(), Tl
 
 fn has_name(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
     trireme_x509::Certificate::from_der(certificate).is_ok_and(|parsed| parsed.check_host(&name.to_str()).is_ok())
+}
+
+fn client_config(certificate: &Arc<LiveCertificate>, protocols: Vec<Vec<u8>>) -> Result<Arc<ClientConfig>, TlsError> {
+    let mut client = certificate.client().map_err(unusable)?;
+    client.alpn_protocols = protocols;
+    Ok(Arc::new(client))
 }

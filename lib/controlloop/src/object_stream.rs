@@ -318,13 +318,9 @@ where
 }
 
 fn typed<K: Send + 'static>(updates: BoxStream<'static, Update<AnyObject>>) -> impl Stream<Item = Update<K>> + Send {
-    let typed = |object: AnyObject| match (object as Box<dyn Any>).downcast::<Lean<K>>() {
-        Ok(object) => object.0,
-        Err(_) => unreachable!("a collection returns objects of its own type"),
-    };
     updates.map(move |update| match update {
-        Update::Present(object) => Update::Present(typed(object)),
-        Update::Gone { key, uid, last_state } => Update::Gone { key, uid, last_state: last_state.map(typed) },
+        Update::Present(object) => Update::Present(downcast(object)),
+        Update::Gone { key, uid, last_state } => Update::Gone { key, uid, last_state: last_state.map(downcast) },
         Update::Listed => Update::Listed,
     })
 }
@@ -347,6 +343,13 @@ fn follow_collection(
         required_version,
     };
     stream::unfold(Box::new(reflector), |mut reflector| async move { Some((reflector.next().await, reflector)) }).boxed()
+}
+
+fn downcast<K: 'static>(object: AnyObject) -> K {
+    match (object as Box<dyn Any>).downcast::<Lean<K>>() {
+        Ok(object) => object.0,
+        Err(_) => unreachable!("a collection returns objects of its own type"),
+    }
 }
 
 #[cfg(test)]

@@ -41,10 +41,7 @@ pub struct NodeTerm {
 
 impl NodeTerm {
     pub fn new(term: &core::NodeSelectorTerm) -> Self {
-        let parse = |list: &Option<Vec<core::NodeSelectorRequirement>>| -> Vec<Requirement> {
-            list.iter().flatten().filter_map(node_requirement).collect()
-        };
-        Self { labels: parse(&term.match_expressions), name: parse(&term.match_fields) }
+        Self { labels: requirements(&term.match_expressions), name: requirements(&term.match_fields) }
     }
 
     pub fn matches(&self, name: &str, labels: &LabelMap) -> bool {
@@ -298,4 +295,8 @@ pub fn agent_port(node: &core::Node) -> u16 {
 pub fn pod_ranges(node: &core::Node) -> impl Iterator<Item = IpCidr> {
     let texts = node.spec.iter().flat_map(|spec| spec.pod_cidrs.iter().flatten().chain(&spec.pod_cidr));
     texts.filter_map(|range| range.parse().ok())
+}
+
+fn requirements(list: &Option<Vec<core::NodeSelectorRequirement>>) -> Vec<Requirement> {
+    list.iter().flatten().filter_map(node_requirement).collect()
 }

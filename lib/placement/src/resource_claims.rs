@@ -105,13 +105,16 @@ pub fn is_reserved_for(claim: &ResourceClaim, pod_uid: &str) -> bool {
 
 /// The caller decides which effects count: `None` and unknown ones must be ignored.
 pub fn tolerates(toleration: &DeviceToleration, taint: &DeviceTaint) -> bool {
-    let allows = |wanted: &Option<String>, actual: &str| wanted.as_deref().is_none_or(|it| it.is_empty() || it == actual);
     let has_value = match toleration.operator.as_deref().unwrap_or_default() {
         "" | "Equal" => toleration.value.as_deref().unwrap_or_default() == taint.value.as_deref().unwrap_or_default(),
         "Exists" => true,
         _ => false,
     };
-    has_value && allows(&toleration.effect, &taint.effect) && allows(&toleration.key, &taint.key)
+    has_value && is_empty_or(&toleration.effect, &taint.effect) && is_empty_or(&toleration.key, &taint.key)
+}
+
+fn is_empty_or(wanted: &Option<String>, actual: &str) -> bool {
+    wanted.as_deref().is_none_or(|it| it.is_empty() || it == actual)
 }
 
 #[cfg(test)]

@@ -63,8 +63,7 @@ pub const MAX_POLICY_PARTS: usize = 1000;
 pub fn is_too_large(policy: &NetworkPolicy) -> bool {
     let Some(spec) = &policy.spec else { return false };
     let rules = spec.ingress.iter().flatten().map(|rule| &rule.ports).chain(spec.egress.iter().flatten().map(|rule| &rule.ports));
-    let is_named = |port: &&NetworkPolicyPort| matches!(port.port, Some(IntOrString::String(_)));
-    rules.map(|ports| 1 + ports.iter().flatten().filter(is_named).count()).sum::<usize>() > MAX_POLICY_PARTS
+    rules.map(|ports| 1 + ports.iter().flatten().filter(|port| is_named(port)).count()).sum::<usize>() > MAX_POLICY_PARTS
 }
 
 /// The pods of one node as network policies see them. It has the node's name. Other nodes read this, as they may not read the
@@ -131,4 +130,8 @@ fn named_ports(pod: &PodSummary) -> Vec<NamedPort> {
         })
     });
     named.collect()
+}
+
+fn is_named(port: &NetworkPolicyPort) -> bool {
+    matches!(port.port, Some(IntOrString::String(_)))
 }

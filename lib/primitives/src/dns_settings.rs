@@ -59,8 +59,7 @@ impl DnsSettings {
     }
 
     fn add_servers(&mut self, domain: &str, servers: &[&str]) -> Result<(), String> {
-        let server = |text: &&str| text.parse().ok().or_else(|| Some(SocketAddr::new(text.parse().ok()?, PORT)));
-        let servers: Option<Vec<SocketAddr>> = servers.iter().map(server).collect();
+        let servers: Option<Vec<SocketAddr>> = servers.iter().map(|text| server_address(text)).collect();
         let servers = servers.filter(|it| !it.is_empty()).ok_or("write a domain, and then the IP addresses of its servers")?;
         if self.forward.len() == MAX_FORWARDED_DOMAINS {
             return Err(format!("at most {MAX_FORWARDED_DOMAINS} domains can have servers of their own"));
@@ -127,6 +126,10 @@ pub fn domain_name(text: &str) -> Result<String, String> {
 
 fn pattern(text: &str) -> Result<String, String> {
     text.strip_prefix("*.").map_or_else(|| domain_name(text), |domain| Ok(format!("*.{}", domain_name(domain)?)))
+}
+
+fn server_address(text: &str) -> Option<SocketAddr> {
+    text.parse().ok().or_else(|| Some(SocketAddr::new(text.parse().ok()?, PORT)))
 }
 
 #[cfg(test)]

@@ -23,11 +23,12 @@ const KUBELET_LABELS: &[&str] = &[
 /// Whether a node agent may add, change and remove the label with this key on its own Node.
 pub fn is_settable_by_node(key: &str) -> bool {
     let domain = key.split_once('/').map_or("", |(domain, _)| domain);
-    let is_below = |roots: &[&str]| {
-        roots.iter().any(|root| domain.strip_suffix(root).is_some_and(|rest| rest.is_empty() || rest.ends_with('.')))
-    };
-    !is_below(&[RESTRICTED_DOMAIN])
-        && (!is_below(KUBERNETES_DOMAINS) || KUBELET_LABELS.contains(&key) || is_below(KUBELET_DOMAINS))
+    !is_below(domain, &[RESTRICTED_DOMAIN])
+        && (!is_below(domain, KUBERNETES_DOMAINS) || KUBELET_LABELS.contains(&key) || is_below(domain, KUBELET_DOMAINS))
+}
+
+fn is_below(domain: &str, roots: &[&str]) -> bool {
+    roots.iter().any(|root| domain.strip_suffix(root).is_some_and(|rest| rest.is_empty() || rest.ends_with('.')))
 }
 
 #[cfg(test)]

@@ -26,8 +26,6 @@ struct Subtrees {
 
 impl Subtrees {
     fn read(subtrees: Reader<'_>) -> Option<Self> {
-        let is_constraint = |domain: &str| domain != "." && is_domain(domain.strip_prefix('.').unwrap_or(domain));
-        let is_email_constraint = |email: &str| if email.contains('@') { mailbox(email).is_some() } else { is_constraint(email) };
         let mut read = Self::default();
         for name in subtrees.each(|subtrees| subtrees.enter(SEQUENCE)?.any())? {
             match name.tag {
@@ -99,9 +97,8 @@ fn allows<T>(permitted: &[T], excluded: &[T], matches: impl Fn(&T) -> bool) -> b
 }
 
 fn allows_domain(permitted: &[String], excluded: &[String], name: &str) -> bool {
-    let parent = |name: &str| name.split_once('.').map(|(_, parent)| parent.to_ascii_lowercase());
     let covers_excluded_host =
-        name.starts_with('*') && name.contains('.') && excluded.iter().any(|host| parent(host) == parent(name));
+        name.starts_with('*') && name.contains('.') && excluded.iter().any(|host| parent_domain(host) == parent_domain(name));
     is_domain(name) && !covers_excluded_host && allows(permitted, excluded, |domain| is_in_domain(name, domain))
 }
 
@@ -130,7 +127,22 @@ fn is_in_range(address: IpAddr, range: &[u8]) -> bool {
 /// The local part and the domain. Quoted local parts are not supported.
 fn mailbox(email: &str) -> Option<(&str, &str)> {
     let (local, domain) = email.split_once('@')?;
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-/=?^_`{|}~".contains(&byte);
-    let is_local_part = local.split('.').all(|atom| !atom.is_empty() && atom.bytes().all(is_allowed));
+    let is_local_part = local.split('.').all(|atom| !atom.is_empty() && atom.bytes().all(is_atom_byte));
     (is_local_part && is_domain(domain)).then_some((local, domain))
+}
+
+fn is_constraint(domain: &str) -> bool {
+    domain != "." && is_domain(domain.strip_prefix('.').unwrap_or(domain))
+}
+
+fn is_email_constraint(email: &str) -> bool {
+    if email.contains('@') { mailbox(email).is_some() } else { is_constraint(email) }
+}
+
+fn parent_domain(name: &str) -> Option<String> {
+    name.split_once('.').map(|(_, parent)| parent.to_ascii_lowercase())
+}
+
+fn is_atom_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"!#$%&'*+-/=?^_`{|}~".contains(&byte)
 }

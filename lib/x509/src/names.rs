@@ -85,8 +85,7 @@ pub(crate) fn matches_host(pattern: &str, host: &str) -> bool {
 }
 
 fn is_host_name(name: &str) -> bool {
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
-    name.split('.').all(|label| !label.is_empty() && !label.starts_with('-') && label.bytes().all(is_allowed))
+    name.split('.').all(|label| !label.is_empty() && !label.starts_with('-') && label.bytes().all(is_label_byte))
 }
 
 /// Whether the text is empty, or labels of any visible characters.
@@ -102,13 +101,8 @@ pub(crate) fn uri_host(uri: &str) -> &str {
 }
 
 fn is_uri(uri: &str) -> bool {
-    let is_escape = |after_percent: &str| after_percent.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
     let before_query = uri.split('?').next().unwrap_or_default();
     let before_path = uri.split(['/', '?', '#']).next().unwrap_or_default();
-    let is_scheme = |scheme: &str| {
-        scheme.starts_with(|first: char| first.is_ascii_alphabetic())
-            && scheme.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte))
-    };
     let host = uri_host(uri);
     let port = match host.rsplit_once(':') {
         Some((_, port)) if !host.ends_with(']') => port,
@@ -121,4 +115,17 @@ fn is_uri(uri: &str) -> bool {
         && !host.contains(['\\', '^', '`', '{', '|', '}', '%'])
         && (host.starts_with('[') || !host.contains('['))
         && port.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+fn is_label_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_'
+}
+
+fn is_escape(after_percent: &str) -> bool {
+    after_percent.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2
+}
+
+fn is_scheme(scheme: &str) -> bool {
+    scheme.starts_with(|first: char| first.is_ascii_alphabetic())
+        && scheme.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte))
 }

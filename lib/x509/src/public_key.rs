@@ -60,8 +60,7 @@ impl PublicKey {
     }
 
     pub fn rsa(modulus: &[u8], exponent: &[u8]) -> Self {
-        let trimmed = |number: &[u8]| number.iter().copied().skip_while(|byte| *byte == 0).collect();
-        Self::Rsa { modulus: trimmed(modulus), exponent: trimmed(exponent) }
+        Self::Rsa { modulus: without_leading_zeros(modulus), exponent: without_leading_zeros(exponent) }
     }
 
     /// `None` for other kinds of keys.
@@ -175,4 +174,8 @@ fn verify_pss<D: Digest + FixedOutputReset>(
         padding.salt_len = None;
     }
     key.verify(padding, &D::digest(message), signature).ok()
+}
+
+fn without_leading_zeros(number: &[u8]) -> Vec<u8> {
+    number.iter().copied().skip_while(|byte| *byte == 0).collect()
 }

@@ -83,9 +83,12 @@ fn decode(value: Element<'_>) -> Option<String> {
 fn decode_ucs2(bytes: &[u8]) -> Option<String> {
     let (units, []) = bytes.as_chunks::<2>() else { return None };
     let units = units.strip_suffix(&[[0, 0]]).unwrap_or(units);
-    let character = |unit: &[u8; 2]| match u16::from_be_bytes(*unit) {
+    units.iter().map(ucs2_character).collect()
+}
+
+fn ucs2_character(unit: &[u8; 2]) -> Option<char> {
+    match u16::from_be_bytes(*unit) {
         0xfdd0..=0xfdef | 0xfffe | 0xffff => None,
         number => char::from_u32(number.into()),
-    };
-    units.iter().map(character).collect()
+    }
 }

@@ -25,13 +25,7 @@ pub(super) fn sync_dir(path: &Path) -> Result<(), EngineError> {
 pub(super) fn swap_file(root: &Path, name: &str, content: &[u8]) -> Result<(), EngineError> {
     let path = root.join(name);
     let temporary = root.join(format!("{name}.new"));
-    let write = || {
-        let mut file = File::create(&temporary)?;
-        file.write_all(content)?;
-        file.sync_all()?;
-        fs::rename(&temporary, &path)
-    };
-    write().map_err(io_error("cannot write", &path))
+    write_and_rename(&temporary, &path, content).map_err(io_error("cannot write", &path))
 }
 
 /// Replaces a small file durably and atomically.
@@ -91,4 +85,11 @@ pub(super) fn size_of_files(dir: &Path, is_included: impl Fn(&Path) -> bool) -> 
     let Ok(entries) = fs::read_dir(dir) else { return 0 };
     let files = entries.flatten().filter(|entry| is_included(&entry.path()));
     files.filter_map(|entry| entry.metadata().ok()).map(|file| file.len()).sum()
+}
+
+fn write_and_rename(temporary: &Path, path: &Path, content: &[u8]) -> std::io::Result<()> {
+    let mut file = File::create(temporary)?;
+    file.write_all(content)?;
+    file.sync_all()?;
+    fs::rename(temporary, path)
 }

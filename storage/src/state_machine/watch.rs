@@ -112,10 +112,9 @@ impl StateWatch {
 #[async_trait]
 impl Watch for StateWatch {
     async fn next(&mut self) -> Result<EventBatch, StoreError> {
-        let closed = || StoreError::Unavailable("the store is closed".into());
         loop {
             if self.newest.borrow().is_none() {
-                return Err(closed());
+                return Err(store_closed());
             }
             // A watcher that is far behind must let other tasks run.
             tokio::task::consume_budget().await;
@@ -128,7 +127,11 @@ impl Watch for StateWatch {
                 NextBatch::NotYet => {}
             }
             let wanted = self.next;
-            self.newest.wait_for(|newest| newest.is_none_or(|newest| newest >= wanted)).await.map_err(|_| closed())?;
+            self.newest.wait_for(|newest| newest.is_none_or(|newest| newest >= wanted)).await.map_err(|_| store_closed())?;
         }
     }
+}
+
+fn store_closed() -> StoreError {
+    StoreError::Unavailable("the store is closed".into())
 }

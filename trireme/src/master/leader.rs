@@ -126,8 +126,7 @@ fn check_size(range: IpCidr) -> Result<()> {
 /// 2. When this master is elected, it waits until all earlier writes have an outcome, and reads the newest resourceVersion.
 /// 3. It starts the loops. They act once their informers have reached that resourceVersion.
 /// 4. It cancels all loops when it loses the leadership or its quorum, when its watch cache stalls, or when any loop ends. Then
-/// it
-///    starts again at step 1.
+///    it starts again at step 1.
 ///
 /// # Guarantees
 ///

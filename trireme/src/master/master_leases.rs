@@ -61,8 +61,11 @@ async fn renew<S: Store + Leases>(store: &S, address: SocketAddr, id: LeaseId) -
 /// The addresses in the list, as this member knows them.
 pub async fn addresses(store: &dyn Store) -> Result<Vec<SocketAddr>, StoreError> {
     let listed = store.range(RangeRequest::new(KeyRange::prefix(PREFIX))).await?;
-    let text = |value: &[u8]| std::str::from_utf8(value).ok()?.parse().ok();
-    Ok(listed.key_values.iter().filter_map(|key_value| text(&key_value.value)).collect())
+    Ok(listed.key_values.iter().filter_map(|key_value| parse_address(&key_value.value)).collect())
+}
+
+fn parse_address(value: &[u8]) -> Option<SocketAddr> {
+    std::str::from_utf8(value).ok()?.parse().ok()
 }
 
 #[cfg(test)]

@@ -163,8 +163,7 @@ impl SharedAddressKeeper {
 /// As this master knows it.
 async fn read(store: &Consensus) -> Result<Claim> {
     let found = store.range(RangeRequest::new(KeyRange::One(KEY.into()))).await?.key_values.pop();
-    let holder = |value: &[u8]| std::str::from_utf8(value).ok()?.parse().ok();
-    Ok(found.map(|one| Claim { holder: holder(&one.value), revision: one.mod_revision }).unwrap_or_default())
+    Ok(found.map(|one| Claim { holder: parse_holder(&one.value), revision: one.mod_revision }).unwrap_or_default())
 }
 
 /// Does nothing if another master was faster.
@@ -172,4 +171,8 @@ async fn replace(store: &Consensus, claim: Claim, operation: Operation) -> Resul
     let compares = vec![Compare::mod_revision(KEY, claim.revision)];
     store.transact_exempt_from_limit(Transaction { compares, success: vec![operation], ..Transaction::default() }).await?;
     Ok(())
+}
+
+fn parse_holder(value: &[u8]) -> Option<MemberId> {
+    std::str::from_utf8(value).ok()?.parse().ok()
 }

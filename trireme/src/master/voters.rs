@@ -55,8 +55,7 @@ impl Masters for Voters {
 
 impl trireme_cloud::Masters for Voters {
     fn voters(&self) -> Vec<Voter> {
-        let address = |voter: &GroupMember| voter.member.address.parse::<SocketAddr>().ok().map(|address| address.ip());
-        self.members().map(|voter| Voter { address: address(&voter), name: voter.member.name }).collect()
+        self.members().map(|voter| Voter { address: ip_address(&voter), name: voter.member.name }).collect()
     }
 
     fn answers(&self, name: &str) -> BoxFuture<'static, bool> {
@@ -82,4 +81,8 @@ impl trireme_cloud::Masters for Voters {
             Ok(Some(Join { master, token }))
         })
     }
+}
+
+fn ip_address(voter: &GroupMember) -> Option<std::net::IpAddr> {
+    voter.member.address.parse::<SocketAddr>().ok().map(|address| address.ip())
 }

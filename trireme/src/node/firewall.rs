@@ -16,10 +16,7 @@ const PROGRAMS: [&str; 2] = ["iptables", "ip6tables"];
 
 /// Queries and their responses. Neither are tracked, so the usual rule for established connections does not cover the responses.
 fn dns_rules() -> [(Hook, [String; 2]); 2] {
-    let packets = |interface: &str, port: &str| {
-        ["udp", "tcp"].map(|protocol| format!("{interface} {VETH_PREFIX}+ -p {protocol} -m {protocol} {port} 53"))
-    };
-    [(Hook::Input, packets("-i", "--dport")), (Hook::Output, packets("-o", "--sport"))]
+    [(Hook::Input, dns_packets("-i", "--dport")), (Hook::Output, dns_packets("-o", "--sport"))]
 }
 
 /// Runs until it is dropped.
@@ -62,4 +59,8 @@ pub async fn warn_of_obstacles() {
             }
         }
     }
+}
+
+fn dns_packets(interface: &str, port: &str) -> [String; 2] {
+    ["udp", "tcp"].map(|protocol| format!("{interface} {VETH_PREFIX}+ -p {protocol} -m {protocol} {port} 53"))
 }

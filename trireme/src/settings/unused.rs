@@ -82,8 +82,7 @@ fn has_one_value(argument: &Arg) -> bool {
 }
 
 fn keeping_all_values(command: Command) -> Command {
-    let keep_all = |argument: Arg| if has_one_value(&argument) { argument.action(ArgAction::Append) } else { argument };
-    command.mut_args(keep_all).mut_subcommands(keeping_all_values)
+    command.mut_args(keep_all_values).mut_subcommands(keeping_all_values)
 }
 
 fn innermost<'a>(command: &'a Command, matches: &'a ArgMatches) -> (&'a Command, &'a ArgMatches) {
@@ -91,6 +90,10 @@ fn innermost<'a>(command: &'a Command, matches: &'a ArgMatches) -> (&'a Command,
         Some((command, matches)) => innermost(command, matches),
         None => (command, matches),
     }
+}
+
+fn keep_all_values(argument: Arg) -> Arg {
+    if has_one_value(&argument) { argument.action(ArgAction::Append) } else { argument }
 }
 
 #[cfg(test)]

@@ -39,11 +39,10 @@ impl HashReport {
 
 impl From<HashReport> for proto::HashesResponse {
     fn from(report: HashReport) -> Self {
-        let hash_at = |(revision, hash): (Revision, u64)| proto::HashAt { revision: revision.0, hash };
         Self {
             applied: report.applied,
-            newest: Some(hash_at(report.newest)),
-            known: report.known.into_iter().map(hash_at).collect(),
+            newest: Some(hash_to_proto(report.newest)),
+            known: report.known.into_iter().map(hash_to_proto).collect(),
             diverged: report.diverged,
         }
     }
@@ -51,11 +50,10 @@ impl From<HashReport> for proto::HashesResponse {
 
 impl From<proto::HashesResponse> for HashReport {
     fn from(response: proto::HashesResponse) -> Self {
-        let hash_at = |at: proto::HashAt| (Revision(at.revision), at.hash);
         Self {
             applied: response.applied,
-            newest: response.newest.map(hash_at).unwrap_or_default(),
-            known: response.known.into_iter().map(hash_at).collect(),
+            newest: response.newest.map(hash_from_proto).unwrap_or_default(),
+            known: response.known.into_iter().map(hash_from_proto).collect(),
             diverged: response.diverged,
         }
     }
@@ -119,4 +117,12 @@ impl StateHashes {
         let serving = reports.iter().filter(|(id, report)| voters.contains(*id) && !report.diverged).count();
         serving > voters.len() / 2
     }
+}
+
+fn hash_to_proto((revision, hash): (Revision, u64)) -> proto::HashAt {
+    proto::HashAt { revision: revision.0, hash }
+}
+
+fn hash_from_proto(at: proto::HashAt) -> (Revision, u64) {
+    (Revision(at.revision), at.hash)
 }

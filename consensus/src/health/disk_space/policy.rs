@@ -82,11 +82,6 @@ impl WritePolicy {
 
     /// Why the leader does not propose a command with this effect; `None` if it does.
     pub fn refuse(self, own: Space, effect: SpaceEffect) -> Option<ProposalOutcome> {
-        let retry_elsewhere = || {
-            Some(ProposalOutcome::Refused(
-                "the disk of this leader is full; transferring leadership to another member".to_owned(),
-            ))
-        };
         match (effect, self, own) {
             (_, Self::Accept, Space::Enough) => None,
             (SpaceEffect::Compacts, Self::Accept | Self::HandOver | Self::RefuseConsuming, _) => None,
@@ -97,6 +92,10 @@ impl WritePolicy {
             (_, Self::RefuseConsuming | Self::RefuseAll, _) => Some(ProposalOutcome::NoSpace),
         }
     }
+}
+
+fn retry_elsewhere() -> Option<ProposalOutcome> {
+    Some(ProposalOutcome::Refused("the disk of this leader is full; transferring leadership to another member".to_owned()))
 }
 
 #[cfg(test)]

@@ -39,10 +39,9 @@ fn iscsi_name(portal: &str, iqn: &str, lun: i32) -> String {
 
 /// The brackets are how Go prints a list.
 fn fc_name(disk: &FCVolumeSource) -> Option<String> {
-    let list = |names: &Option<Vec<String>>| names.as_ref().filter(|names| !names.is_empty()).map(|names| names.join(" "));
-    match (list(&disk.target_wwns), disk.lun) {
+    match (joined(&disk.target_wwns), disk.lun) {
         (Some(targets), Some(lun)) => Some(format!("kubernetes.io/fc/[{targets}]:{lun}")),
-        _ => Some(format!("kubernetes.io/fc/[{}]", list(&disk.wwids)?)),
+        _ => Some(format!("kubernetes.io/fc/[{}]", joined(&disk.wwids)?)),
     }
 }
 
@@ -106,6 +105,10 @@ impl Attachable {
     pub fn driver_and_handle(&self) -> Option<(&str, &str)> {
         driver_and_handle(&self.unique_name)
     }
+}
+
+fn joined(names: &Option<Vec<String>>) -> Option<String> {
+    names.as_ref().filter(|names| !names.is_empty()).map(|names| names.join(" "))
 }
 
 #[cfg(test)]

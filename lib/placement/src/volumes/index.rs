@@ -21,9 +21,6 @@ const MAX_ACCESS_MODES: usize = 3;
 /// Why a volume cannot serve a claim, in Kubernetes' words. A volume that is reserved for the claim may be of any class.
 pub fn mismatch(volume: &Volume, claim: &Claim) -> Option<String> {
     let (Some(offer), Some(wish)) = (&volume.spec, &claim.spec) else { return Some("the spec is missing".to_owned()) };
-    let differ = |left: &Option<String>, right: &Option<String>, default| {
-        left.as_deref().unwrap_or(default) != right.as_deref().unwrap_or(default)
-    };
     let offered_modes: BTreeSet<&String> = volume.access_modes().iter().collect();
     let reason = if is_deleting(&volume.metadata) && volume.claim_uid().is_none() {
         &format!("the volume is marked for deletion {:?}", name(&volume.metadata))
@@ -168,4 +165,8 @@ impl VolumeIndex {
             .filter_map(|(.., name)| self.get(name))
             .filter(move |volume| selector.matches(volume.labels()) && mismatch(volume, claim).is_none())
     }
+}
+
+fn differ(left: &Option<String>, right: &Option<String>, default: &str) -> bool {
+    left.as_deref().unwrap_or(default) != right.as_deref().unwrap_or(default)
 }

@@ -162,12 +162,8 @@ impl ClassExt for StorageClass {
     }
 
     fn allows_node(&self, labels: &BTreeMap<String, String>) -> bool {
-        let matches = |term: &TopologySelectorTerm| {
-            let wanted = term.match_label_expressions.as_deref().unwrap_or_default();
-            !wanted.is_empty() && wanted.iter().all(|it| labels.get(&it.key).is_some_and(|value| it.values.contains(value)))
-        };
         let terms = self.allowed_topologies.as_deref().unwrap_or_default();
-        terms.is_empty() || terms.iter().any(matches)
+        terms.is_empty() || terms.iter().any(|term| matches_term(term, labels))
     }
 }
 
@@ -184,4 +180,9 @@ pub fn check_ephemeral_owner(claim: &Claim, pod_name: &str, pod_uid: &str) -> Re
 pub struct PvcNotOwned {
     claim: ObjectKey,
     pod_name: String,
+}
+
+fn matches_term(term: &TopologySelectorTerm, labels: &BTreeMap<String, String>) -> bool {
+    let wanted = term.match_label_expressions.as_deref().unwrap_or_default();
+    !wanted.is_empty() && wanted.iter().all(|it| labels.get(&it.key).is_some_and(|value| it.values.contains(value)))
 }

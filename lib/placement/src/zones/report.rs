@@ -71,16 +71,11 @@ impl Link {
 
     /// The median loss and delay of several measurements of one link. Of two middle values, the better one counts.
     pub fn median(all: &[&Link]) -> Option<Link> {
-        let median = |figure: fn(&Link) -> u32| {
-            let mut values: Vec<u32> = all.iter().map(|link| figure(link)).collect();
-            values.sort_unstable();
-            values[(values.len() - 1) / 2]
-        };
         let zone = all.first()?.zone.clone();
         Some(Link {
             zone,
-            loss_percent: median(|link| link.loss_percent.min(100)),
-            round_trip_millis: median(|link| link.round_trip_millis),
+            loss_percent: median_of(all, |link| link.loss_percent.min(100)),
+            round_trip_millis: median_of(all, |link| link.round_trip_millis),
         })
     }
 }
@@ -91,4 +86,10 @@ impl ProbeReport {
         let text = annotation(&lease.metadata, REPORT_ANNOTATION).filter(|text| text.len() <= MAX_REPORT_BYTES)?;
         serde_json::from_str(text).ok()
     }
+}
+
+fn median_of(all: &[&Link], figure: fn(&Link) -> u32) -> u32 {
+    let mut values: Vec<u32> = all.iter().map(|link| figure(link)).collect();
+    values.sort_unstable();
+    values[(values.len() - 1) / 2]
 }

@@ -95,7 +95,6 @@ impl KernelConnection {
 }
 
 fn enable_keep_alive(stream: &TcpStream) -> Result<(), Errno> {
-    let seconds = |duration: Duration| u32::try_from(duration.as_secs()).unwrap_or(u32::MAX);
     setsockopt(stream, KeepAlive, &true)?;
     setsockopt(stream, TcpKeepIdle, &seconds(IDLE))?;
     setsockopt(stream, TcpKeepInterval, &seconds(PROBE_INTERVAL))?;
@@ -175,6 +174,10 @@ impl AsyncWrite for KernelConnection {
         let socket: &TcpStream = OwnedWriteHalf::as_ref(&self.writer);
         Poll::Ready(shutdown(socket.as_raw_fd(), Shutdown::Write).map_err(io::Error::from))
     }
+}
+
+fn seconds(duration: Duration) -> u32 {
+    u32::try_from(duration.as_secs()).unwrap_or(u32::MAX)
 }
 
 #[cfg(test)]

@@ -103,11 +103,6 @@ fn open_files(path: &Path, options: &RocksOptions, shared: &Shared) -> Result<DB
 /// An upper bound for the size of a batch in RocksDB's encoding. A batch that grows step by step is copied several times.
 fn encoded_bytes(batch: &WriteBatch) -> usize {
     const HEADER_BYTES: usize = 12;
-    let operation_bytes = |operation: &WriteOperation| match operation {
-        WriteOperation::Put { key, value, .. } => key.len() + value.len(),
-        WriteOperation::Delete { key, .. } => key.len(),
-        WriteOperation::DeleteRange { start, end, .. } => start.len() + end.len(),
-    };
     HEADER_BYTES + batch.operations().iter().map(|operation| HEADER_BYTES + operation_bytes(operation)).sum::<usize>()
 }
 
@@ -366,6 +361,14 @@ impl Database {
         validate(&RocksView::new(&database))?;
         database.flush_wal(true).map_err(engine_error)?;
         Ok(database)
+    }
+}
+
+fn operation_bytes(operation: &WriteOperation) -> usize {
+    match operation {
+        WriteOperation::Put { key, value, .. } => key.len() + value.len(),
+        WriteOperation::Delete { key, .. } => key.len(),
+        WriteOperation::DeleteRange { start, end, .. } => start.len() + end.len(),
     }
 }
 

@@ -111,18 +111,22 @@ pub(super) fn has_space(root: &Path, size_bytes: u64) -> bool {
 
 /// Whether a file of this size is refused for lack of space, and not because the disk fails.
 pub(super) fn is_full(root: &Path, size_bytes: u64) -> bool {
-    let is_about_space = |error: io::Error| matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
     write_probe(root, size_bytes).is_err_and(is_about_space)
 }
 
 fn write_probe(root: &Path, size_bytes: u64) -> io::Result<()> {
     let path = root.join("probe.new");
-    let write = || {
-        let mut file = File::create(&path)?;
-        io::copy(&mut io::repeat(0).take(size_bytes), &mut file)?;
-        file.sync_all()
-    };
-    let written: io::Result<()> = write();
+    let written = write_zeros(&path, size_bytes);
     let removed = fs::remove_file(&path);
     written.and(removed)
+}
+
+fn is_about_space(error: io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+fn write_zeros(path: &Path, size_bytes: u64) -> io::Result<()> {
+    let mut file = File::create(path)?;
+    io::copy(&mut io::repeat(0).take(size_bytes), &mut file)?;
+    file.sync_all()
 }

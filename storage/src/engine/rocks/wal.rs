@@ -45,12 +45,7 @@ pub(super) struct TornRecord {
 impl TornRecord {
     /// Cuts the record off its file. No process may have the database open.
     pub fn discard(&self) -> Result<(), EngineError> {
-        let cut = || {
-            let file = OpenOptions::new().write(true).open(&self.file)?;
-            file.set_len(self.offset as u64)?;
-            file.sync_all()
-        };
-        cut().map_err(io_error("cannot shorten", &self.file))?;
+        truncate(&self.file, self.offset as u64).map_err(io_error("cannot shorten", &self.file))?;
         tracing::warn!(file = %self.file.display(), offset = self.offset, "discarded a write that a power cut had interrupted");
         Ok(())
     }
@@ -135,8 +130,17 @@ fn is_torn(bytes: &[u8], offset: usize) -> bool {
         return false;
     }
     let Some(fragment) = bytes.get(offset..offset + HEADER_BYTES + length) else { return true };
-    let is_zeros = |part: &[u8]| !part.is_empty() && part.iter().all(|byte| *byte == 0);
     let (first_sector, others) = fragment.split_at(fragment.len().min(SECTOR_BYTES - offset % SECTOR_BYTES));
     let end = &fragment[fragment.len().saturating_sub(UNWRITTEN_END_BYTES)..];
     is_zeros(first_sector) || others.chunks(SECTOR_BYTES).any(is_zeros) || is_zeros(end)
+}
+
+fn truncate(path: &Path, length: u64) -> std::io::Result<()> {
+    let file = OpenOptions::new().write(true).open(path)?;
+    file.set_len(length)?;
+    file.sync_all()
+}
+
+fn is_zeros(part: &[u8]) -> bool {
+    !part.is_empty() && part.iter().all(|byte| *byte == 0)
 }

@@ -138,21 +138,9 @@ pub(super) fn size_bytes(root: &Path) -> u64 {
 /// makes the file grow or that fills the blocks of `fallocate`.
 pub(super) fn create_segment(root: &Path, number: u64, size_bytes: usize) -> Result<File, EngineError> {
     let path = segment_path(root, number);
-    let fill = || {
-        let mut file = File::create(&path)?;
-        let zeros = vec![0; ZEROS_PER_WRITE_BYTES];
-        let mut written = 0;
-        while written < size_bytes {
-            let length = zeros.len().min(size_bytes - written);
-            file.write_all(&zeros[..length])?;
-            written += length;
-            if written == size_bytes || written.is_multiple_of(ZEROS_PER_SYNC_BYTES) {
-                file.sync_all()?;
-            }
-        }
-        Ok(file)
-    };
-    let created = fill().map_err(io_error("cannot create", &path)).and_then(|file| files::sync_dir(root).map(|()| file));
+    let created = create_zeroed(&path, size_bytes)
+        .map_err(io_error("cannot create", &path))
+        .and_then(|file| files::sync_dir(root).map(|()| file));
     created.inspect_err(|_| drop(fs::remove_file(&path)))
 }
 
@@ -172,4 +160,19 @@ pub(super) fn remove_other_segments(root: &Path, kept: &[Segment]) -> Result<(),
 pub(super) fn remove_log(root: &Path) -> Result<(), EngineError> {
     files::remove_file(&root.join(MANIFEST_FILE))?;
     remove_other_segments(root, &[])
+}
+
+fn create_zeroed(path: &Path, size_bytes: usize) -> std::io::Result<File> {
+    let mut file = File::create(path)?;
+    let zeros = vec![0; ZEROS_PER_WRITE_BYTES];
+    let mut written = 0;
+    while written < size_bytes {
+        let length = zeros.len().min(size_bytes - written);
+        file.write_all(&zeros[..length])?;
+        written += length;
+        if written == size_bytes || written.is_multiple_of(ZEROS_PER_SYNC_BYTES) {
+            file.sync_all()?;
+        }
+    }
+    Ok(file)
 }

@@ -149,10 +149,6 @@ pub(super) enum Change<'f> {
 
 /// The changes in a frame. `None` if it is malformed.
 pub(super) fn changes(frame: &[u8]) -> Option<Vec<(Keyspace, Change<'_>)>> {
-    let part_at = |offset: usize| {
-        let length = u32::from_be_bytes(*frame.get(offset..)?.first_chunk()?) as usize;
-        Some(offset + 4..offset + 4 + length).filter(|part| part.end < frame.len())
-    };
     let mut changes = Vec::new();
     let mut offset = HEADER_BYTES;
     while !matches!(frame.get(offset)?, &(0 | END_MARK)) {
@@ -161,8 +157,8 @@ pub(super) fn changes(frame: &[u8]) -> Option<Vec<(Keyspace, Change<'_>)>> {
             LOG => Keyspace::Log,
             _ => return None,
         };
-        let key = part_at(offset + 2)?;
-        let value = part_at(key.end)?;
+        let key = part_at(frame, offset + 2)?;
+        let value = part_at(frame, key.end)?;
         let next = value.end;
         let change = match frame[offset] {
             PUT => Change::Put { key: &frame[key], value },
@@ -204,4 +200,9 @@ pub(super) fn find(bytes: &[u8], position: FramePosition) -> Found<'_> {
     }
     let lacks_bytes = frame.last() == Some(&0) || zero_sectors(frame) > header.zero_sectors;
     if lacks_bytes && is_zeros(after) { Found::Torn } else { Found::Damage }
+}
+
+fn part_at(frame: &[u8], offset: usize) -> Option<std::ops::Range<usize>> {
+    let length = u32::from_be_bytes(*frame.get(offset..)?.first_chunk()?) as usize;
+    Some(offset + 4..offset + 4 + length).filter(|part| part.end < frame.len())
 }

@@ -21,8 +21,11 @@ const FRAGMENTS: &str = "\
     ,utf-,*,enq=0.";
 
 pub(super) static DICTIONARY: LazyLock<Vec<u8>> = LazyLock::new(|| {
-    let with_length = |word: &str| [&(word.len() as u32).to_be_bytes(), word.as_bytes()].concat();
     let mut dictionary: Vec<u8> = WORDS.split(',').flat_map(with_length).collect();
     dictionary.extend_from_slice(FRAGMENTS.as_bytes());
     dictionary
 });
+
+fn with_length(word: &str) -> Vec<u8> {
+    [&(word.len() as u32).to_be_bytes(), word.as_bytes()].concat()
+}
