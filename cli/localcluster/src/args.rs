@@ -17,7 +17,7 @@ pub struct DataDirArgs {
 /// How long the certificates that a command issues are valid.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct LifetimeArgs {
-    /// How long the certificates are valid, in days [default: 365; a renewed certificate keeps its lifetime].
+    /// How long the certificates are valid, in days. Without this flag, a renewal keeps the lifetime [default: 365].
     #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u64).range(1..=3650))]
     pub certificate_days: Option<u64>,
     /// How long the certificates are valid, in seconds. For tests of renewal.
