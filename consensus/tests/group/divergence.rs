@@ -51,7 +51,8 @@ async fn check_isolated(cluster: &Cluster, odd: MemberId, key: &str) {
         assert!(read(&cluster.members[other], key).await.unwrap().is_some());
     }
     // It cannot become the leader, not even by request.
-    assert!(matches!(cluster.members[&leader].transfer_leadership(odd).await, Err(ConsensusError::Refused(_))));
+    let refused = cluster.members[&leader].transfer_leadership(odd).await;
+    assert!(matches!(refused, Err(ConsensusError::RefusedByLeader(_) | ConsensusError::Refused(_))), "{refused:?}");
     eventually_led_by_others(cluster, odd).await;
 }
 

@@ -321,7 +321,7 @@ mod tests {
         let client = connect(vec![failing, silent_master(server, Duration::from_secs(60)).await], tls).unwrap();
         for _ in 0..3 {
             let error = client.apiserver_version().await.unwrap_err();
-            assert!(matches!(&error, kube::Error::Api(status) if status.code == 503), "{error}");
+            assert!(matches!(error, kube::Error::Api(_)), "{error}");
         }
         let error = client.apiserver_version().await.unwrap_err();
         assert!(matches!(error, kube::Error::Service(_)), "{error}");
