@@ -10,7 +10,6 @@ use trireme_controlloop::ObjectKey;
 use crate::{
     devices::demand::DeviceObstacle,
     node::NodeIndex,
-    preemption::PreemptionError,
     rejection::{Plugin, Rejection, RejectionCode},
     volumes::error::PvcError,
 };
@@ -124,4 +123,16 @@ impl Diagnosis {
             None => filtering,
         }
     }
+}
+
+/// Why preemption does not help a pod. The text follows `preemption:` in the pod's message.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PreemptionError {
+    #[error("not eligible due to preemptionPolicy=Never.")]
+    PolicyNever,
+    #[error("not eligible due to a terminating pod on the nominated node.")]
+    VictimsTerminating,
+    /// `summary` counts the nodes for each reason, as [`ReasonCounts::message`] does.
+    #[error("{summary}")]
+    NoCandidateNode { summary: String },
 }

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 
 use crate::{
     cluster::Cluster,
-    diagnosis::ReasonCounts,
+    diagnosis::{PreemptionError, ReasonCounts},
     node::NodeIndex,
     plugins::{self, DeviceFilter, VolumeFilter},
     pod::PodInfo,
@@ -28,18 +28,6 @@ pub struct PreemptionPlan {
     pub node: Arc<str>,
     /// Never empty.
     pub victims: Vec<Arc<PodInfo>>,
-}
-
-/// Why there is no plan. The text follows `preemption:` in the pod's message.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PreemptionError {
-    #[error("not eligible due to preemptionPolicy=Never.")]
-    PolicyNever,
-    #[error("not eligible due to a terminating pod on the nominated node.")]
-    VictimsTerminating,
-    /// `summary` counts the nodes for each reason, as [`ReasonCounts::message`] does.
-    #[error("{summary}")]
-    NoCandidateNode { summary: String },
 }
 
 type Reasons = Vec<Cow<'static, str>>;

@@ -10,11 +10,11 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use crate::{
     cluster::Cluster,
     devices::demand::DeviceObstacle,
-    diagnosis::Diagnosis,
+    diagnosis::{Diagnosis, PreemptionError},
     node::NodeIndex,
     plugins::{self, Filters},
     pod::PodInfo,
-    preemption::{PreemptionError, PreemptionPlan, VictimSearch},
+    preemption::{PreemptionPlan, VictimSearch},
     ranking::{Ranking, Rankings},
     rejection::{Plugin, RejectionCode},
     tallies::{

@@ -63,7 +63,7 @@ impl ApiWriter {
     /// Binds the pod and records an event.
     ///
     /// A binding without a response may still take effect, and must not be forgotten: the node would get more pods than fit. So
-    /// it is sent again until the API server accepts it or refuses it for good. A temporary error (5xx or 429) does not end these
+    /// it is sent again until the API server accepts it or refuses it permanently. A temporary error (5xx or 429) does not end these
     /// retries, because the earlier attempt may still commit.
     ///
     /// # Errors

@@ -21,10 +21,7 @@ use crate::{
     group_rules::{Refusal, group_command_version, updated_member},
     member::Member,
     membership::group::GroupObserver,
-    raft::{
-        types::{StoredMembership, TypeConfig},
-        wire::proto::JoinRequest,
-    },
+    raft::{types::TypeConfig, wire::proto::JoinRequest},
     requests::read_index::OwnReadIndex,
 };
 

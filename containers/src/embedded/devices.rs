@@ -43,7 +43,7 @@ pub fn resolve(
     for device in &container.host_devices {
         edits.add_host_device(device)?;
     }
-    cdi::add_devices(&mut edits, &cdi::dirs(data_dir), &cdi::requested(container)?)?;
+    cdi::add_devices(&mut edits, &cdi::dirs(data_dir), &cdi::requested(container).map_err(CdiError::from)?)?;
     if edits.is_empty() {
         return Ok(edits);
     }

@@ -10,7 +10,7 @@ use std::{
 use nix::sys::stat::{major, minor};
 use serde::{Deserialize, Serialize};
 
-use super::failure::describe;
+use super::os_error::describe;
 use crate::runtime::HostDevice;
 
 /// The only hook that the shim runs itself. The others need a handler.

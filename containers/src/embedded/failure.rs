@@ -4,7 +4,7 @@ use std::{fmt::Display, io, path::PathBuf, time::Duration};
 
 use nix::errno::Errno;
 
-use super::{launch::CommandError, seccomp::SeccompError, spec::ConfigurationError, users::CredentialsError};
+use super::{os_error::describe, seccomp::SeccompError, spec::ConfigurationError, users::CredentialsError};
 
 #[derive(Debug, thiserror::Error)]
 pub enum LaunchError {
@@ -55,10 +55,20 @@ impl<T, E: Into<io::Error>> LaunchContext<T> for Result<T, E> {
     }
 }
 
-/// The system's error as Go programs print it, since people search for those words.
-pub fn describe(error: &io::Error) -> String {
-    match error.raw_os_error() {
-        Some(number) => Errno::from_raw(number).desc().to_lowercase(),
-        None => error.to_string(),
-    }
+/// Why a container's command cannot be executed. The messages are runc's.
+#[derive(Debug, thiserror::Error)]
+pub enum CommandError {
+    #[error("no command specified")]
+    Empty,
+    #[error("argument {argument:?} contains a nul byte")]
+    NulInArgument { argument: String },
+    /// The value may be a secret, so the error has only the name.
+    #[error("invalid environment variable {name:?}: contains nul byte (\\x00)")]
+    NulInVariable { name: String },
+    #[error("exec: {program:?}: stat {program}: no such file or directory")]
+    NoSuchFile { program: String },
+    #[error("exec: {program:?}: executable file not found in $PATH")]
+    NotInPath { program: String },
+    #[error("exec: {program:?}: {}", describe(&(*.errno).into()))]
+    NotExecutable { program: String, errno: Errno },
 }

@@ -22,6 +22,7 @@ mod kernel;
 mod launch;
 mod location;
 mod mount;
+mod os_error;
 mod pod_cgroup;
 mod processes;
 mod protocol;

@@ -151,7 +151,7 @@ impl Controller {
         next
     }
 
-    /// Sends the changed records of one zone, and deletes the names that are not wanted any more.
+    /// Sends the changed records of one zone, and deletes the names that are no longer wanted.
     ///
     /// A name is added to the zone's list before its records are sent, and removed only after they are deleted, so a new leader
     /// finds every name that it must clean up. A failure of the server ends the pass. The refusal of one name does not.

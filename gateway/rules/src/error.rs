@@ -3,7 +3,7 @@
 use trireme_controlloop::ObjectKey;
 use trireme_x509::private_key::KeyError;
 
-use crate::front::{HOST_PORT_NAMESPACES, HOST_PORTS};
+use crate::class_annotations::{HOST_PORT_NAMESPACES, HOST_PORTS};
 
 /// An annotation or a setting that has both a syntax and a reference to another object can be wrong in either.
 #[derive(Debug, thiserror::Error)]

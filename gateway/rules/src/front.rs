@@ -14,12 +14,15 @@ use trireme_controlloop::{
 };
 use trireme_primitives::names::is_dns1035_label;
 
-use crate::{error::FrontError, inputs::Inputs, names::FIRST_GATEWAY_PORT, subject::Subject, table::Port};
+use crate::{
+    class_annotations::{HOST_PORT_NAMESPACES, HOST_PORTS},
+    error::FrontError,
+    inputs::Inputs,
+    names::FIRST_GATEWAY_PORT,
+    subject::Subject,
+    table::Port,
+};
 
-/// On a class: the ports that its fronts may take on the nodes, separated by commas. If it is empty, they get load balancers.
-pub const HOST_PORTS: &str = "trireme.io/host-ports";
-/// On a GatewayClass: the namespaces whose Gateways may take ports of the nodes, separated by commas. Without it, all may.
-pub const HOST_PORT_NAMESPACES: &str = "trireme.io/host-port-namespaces";
 /// For a class without the annotation, in a cluster without load balancers.
 const DEFAULT_HOST_PORTS: [u16; 2] = [80, 443];
 /// The limit of a Gateway's status.

@@ -15,6 +15,7 @@ mod annotations;
 mod backends;
 mod ciphers;
 pub mod claims;
+mod class_annotations;
 mod compatibility;
 pub mod error;
 pub mod front;

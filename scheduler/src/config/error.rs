@@ -2,8 +2,6 @@
 
 use trireme_text::yaml;
 
-use super::file::{API_VERSION, KIND};
-
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The text is not YAML or JSON, or a field has the wrong type.
@@ -16,8 +14,8 @@ pub enum ConfigError {
 
 #[derive(Debug, thiserror::Error)]
 pub enum SettingError {
-    #[error("expected apiVersion {API_VERSION} and kind {KIND}")]
-    WrongKind,
+    #[error("expected apiVersion {api_version} and kind {kind}")]
+    WrongKind { api_version: &'static str, kind: &'static str },
     #[error("{0}: unknown field")]
     UnknownField(String),
     #[error("extenders are not supported; run kube-scheduler under another schedulerName for their pods")]

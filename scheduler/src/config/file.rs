@@ -14,8 +14,8 @@ use super::{
 };
 use crate::profile::Profile;
 
-pub(super) const API_VERSION: &str = "kubescheduler.config.k8s.io/v1";
-pub(super) const KIND: &str = "KubeSchedulerConfiguration";
+const API_VERSION: &str = "kubescheduler.config.k8s.io/v1";
+const KIND: &str = "KubeSchedulerConfiguration";
 /// The built-in scheduler has no process, connection or election of its own.
 const PROCESS_SETTINGS: [&str; 6] = [
     "clientConnection",
@@ -69,7 +69,7 @@ impl SchedulerConfig {
 
     fn from_file(mut file: File) -> Result<Self, SettingError> {
         if (file.api_version.as_str(), file.kind.as_str()) != (API_VERSION, KIND) {
-            return Err(SettingError::WrongKind);
+            return Err(SettingError::WrongKind { api_version: API_VERSION, kind: KIND });
         }
         if let Some(unknown) = file.others.keys().find(|name| !PROCESS_SETTINGS.contains(&name.as_str())) {
             return Err(SettingError::UnknownField(unknown.clone()));

@@ -10,12 +10,12 @@ use super::{
 };
 use crate::{
     cluster::Cluster,
-    diagnosis::Diagnosis,
+    diagnosis::{Diagnosis, PreemptionError},
     journal::NodeChange,
     node::NodeIndex,
     plugins::{self, DeviceFilter, node_filters},
     pod::PodInfo,
-    preemption::{PreemptionError, PreemptionPlan, VictimSearch},
+    preemption::{PreemptionPlan, VictimSearch},
     rejection::{Rejection, RejectionCode},
     tallies::{Tallies, domains::DomainCache, rule::Rule},
 };

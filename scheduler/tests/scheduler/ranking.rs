@@ -7,10 +7,11 @@ use serde_json::{Value, json};
 use trireme_placement::nodes::{Taint, TaintEffect};
 use trireme_scheduler::{
     cluster::Cluster,
+    diagnosis::PreemptionError,
     node::{HOSTNAME_LABEL, NodeIndex, NodeSpec, ZONE_LABEL},
     plugins::{self, Filters},
     pod::PodInfo,
-    preemption::{PreemptionError, PreemptionPlan},
+    preemption::PreemptionPlan,
     profile::Profile,
     rejection::Rejection,
     schedule::{Decision, ScheduleAlgorithm},

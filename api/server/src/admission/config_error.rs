@@ -1,13 +1,9 @@
 //! What can be wrong in the file of `--admission-control-config-file`, and in the files that it names.
 
 use trireme_primitives::field::FieldError;
+use trireme_schema::normalize::TypeError;
 use trireme_text::yaml;
 
-use super::{
-    config_file::PLUGINS,
-    limited_resources::LimitedRuleError,
-    optional::{image_policy::TTL_LIMIT_SECONDS, node_selector::InvalidSelector, tolerations::TolerationsError},
-};
 use crate::watched_file::FileError;
 
 #[derive(Debug, thiserror::Error)]
@@ -16,8 +12,8 @@ pub enum PluginConfigError {
     Yaml(#[from] yaml::Error),
     #[error("expected `apiVersion: {api_version}` and `kind: {kind}`")]
     WrongType { api_version: &'static str, kind: &'static str },
-    #[error("plugins[{position}]: only {} have settings; remove {name:?}", PLUGINS.join(", "))]
-    UnknownPlugin { position: usize, name: String },
+    #[error("plugins[{position}]: only {} have settings; remove {name:?}", known.join(", "))]
+    UnknownPlugin { position: usize, name: String, known: &'static [&'static str] },
     #[error("plugins[{position}]: {plugin} is listed twice; keep one entry")]
     RepeatedPlugin { position: usize, plugin: &'static str },
     #[error("restart the master to change from `configuration` to `path`")]
@@ -31,8 +27,8 @@ pub enum PluginConfigError {
     EventLimits,
     #[error("kubeConfigFile: {0}")]
     ImagePolicyKubeconfig(FileError),
-    #[error("{field} must be from 1 to {TTL_LIMIT_SECONDS} seconds, or -1 for no cache")]
-    ImagePolicyTtl { field: &'static str },
+    #[error("{field} must be from 1 to {limit_seconds} seconds, or -1 for no cache")]
+    ImagePolicyTtl { field: &'static str, limit_seconds: i64 },
     #[error("limitedResources[{position}]: {error}")]
     LimitedResource { position: usize, error: LimitedRuleError },
     #[error("{namespace}: {error}")]
@@ -45,4 +41,34 @@ pub enum PluginConfigError {
     EmptyPodSecurityExemption,
     #[error(transparent)]
     Tolerations(#[from] TolerationsError),
+}
+
+/// A mistake in one item of `limitedResources`.
+#[derive(Debug, thiserror::Error)]
+pub enum LimitedRuleError {
+    #[error("set matchContains or matchScopes")]
+    MatchesNothing,
+    #[error("there is no scope {scope:?}")]
+    UnknownScope { scope: String },
+    #[error("the scope {scope} needs `resource: {resource}`")]
+    ScopeOfOtherResource { scope: String, resource: &'static str },
+    #[error("the operator must be In or NotIn with values, or Exists or DoesNotExist without")]
+    Operator,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("invalid selector: [{part}]; write labels such as `a=b,c=d`")]
+pub struct InvalidSelector {
+    pub(super) part: String,
+}
+
+/// Why a list of tolerations in the settings or in an annotation is invalid.
+#[derive(Debug, thiserror::Error)]
+pub enum TolerationsError {
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error(transparent)]
+    Type(#[from] TypeError),
+    #[error("a toleration has no field {0:?}")]
+    UnknownField(String),
 }

@@ -12,7 +12,7 @@ use trireme_text::yaml::{self, Node};
 use super::config_error::PluginConfigError;
 use crate::watched_file::{FileError, WatchedFile, WatchedFiles, read};
 
-pub(super) const PLUGINS: [&str; 6] =
+const PLUGINS: [&str; 6] =
     ["EventRateLimit", "ImagePolicyWebhook", "PodNodeSelector", "PodSecurity", "PodTolerationRestriction", "ResourceQuota"];
 
 #[derive(Deserialize)]
@@ -68,7 +68,7 @@ fn find_source(text: &str, plugin: &'static str) -> Result<Source, PluginConfigE
     let mut source = None;
     for (position, entry) in file.plugins.into_iter().enumerate() {
         if !PLUGINS.contains(&entry.name.as_str()) {
-            return Err(PluginConfigError::UnknownPlugin { position, name: entry.name });
+            return Err(PluginConfigError::UnknownPlugin { position, name: entry.name, known: &PLUGINS });
         }
         if entry.name != plugin {
             continue;

@@ -8,7 +8,7 @@ use trireme_kinds::builtin::quota::accounting::Charge;
 use trireme_schema::json::Json;
 
 use super::{
-    config_error::PluginConfigError,
+    config_error::{LimitedRuleError, PluginConfigError},
     config_file::{check_type, load_plugin},
 };
 use crate::watched_file::{FileError, WatchedFile, WatchedFiles};
@@ -49,19 +49,6 @@ struct ScopeRule {
 
 const POD_SCOPES: [&str; 6] =
     ["PriorityClass", "BestEffort", "NotBestEffort", "Terminating", "NotTerminating", "CrossNamespacePodAffinity"];
-
-/// A mistake in one item of `limitedResources`.
-#[derive(Debug, thiserror::Error)]
-pub enum LimitedRuleError {
-    #[error("set matchContains or matchScopes")]
-    MatchesNothing,
-    #[error("there is no scope {scope:?}")]
-    UnknownScope { scope: String },
-    #[error("the scope {scope} needs `resource: {resource}`")]
-    ScopeOfOtherResource { scope: String, resource: &'static str },
-    #[error("the operator must be In or NotIn with values, or Exists or DoesNotExist without")]
-    Operator,
-}
 
 /// What a write uses although no quota covers it.
 #[derive(Debug, thiserror::Error)]

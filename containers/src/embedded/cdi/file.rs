@@ -5,9 +5,11 @@ use std::{collections::HashSet, io, path::PathBuf};
 use serde::{Deserialize, de::IgnoredAny};
 use trireme_text::yaml;
 
-use super::{MAX_FILE_BYTES, names};
+use super::names;
 use crate::embedded::edits::{CREATE_CONTAINER, InvalidPermissions, parse_permissions};
 
+/// The file of a machine with eight partitioned GPUs has about a fortieth of this.
+pub const MAX_FILE_BYTES: u64 = 4 << 20;
 const VERSIONS: [&str; 8] = ["0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "1.0.0", "1.1.0"];
 const HOOK_NAMES: [&str; 6] = ["prestart", "createRuntime", CREATE_CONTAINER, "startContainer", "poststart", "poststop"];
 

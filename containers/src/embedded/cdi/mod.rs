@@ -2,6 +2,7 @@
 //!
 //! The files are read for each container that has such devices, so a driver's last write always counts.
 
+mod error;
 mod file;
 mod names;
 mod translate;
@@ -13,33 +14,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-pub use self::names::requested;
-use self::{
-    file::{Spec, SpecError},
-    translate::EditError,
-};
+use self::file::{MAX_FILE_BYTES, Spec, SpecError};
+pub use self::{error::CdiError, names::requested};
 use super::edits::DeviceEdits;
 
-/// The file of a machine with eight partitioned GPUs has about a fortieth of this.
-const MAX_FILE_BYTES: u64 = 4 << 20;
 /// How many conflicts and broken files an error names.
 const MAX_CAUSES: usize = 3;
-
-/// Why a container cannot get its CDI devices. The messages start like containerd's.
-#[derive(Debug, thiserror::Error)]
-pub enum CdiError {
-    #[error("failed to parse CDI device annotations: invalid CDI device name {name:?}")]
-    InvalidAnnotation { name: String },
-    /// No valid spec defines these devices, or two specs do. `hints` describes conflicts and broken files that may be the cause.
-    #[error(
-        "CDI device injection failed: unresolvable CDI devices {}{}",
-        .devices.join(", "),
-        .hints.iter().flat_map(|hint| ["; ", hint]).collect::<String>()
-    )]
-    Unresolvable { devices: Vec<String>, hints: Vec<String> },
-    #[error("CDI device injection failed: failed to inject devices: {cause} (device {device} in {})", .spec.display())]
-    Edit { device: String, spec: PathBuf, cause: EditError },
-}
 
 /// The directories of specs. A later one overrides an earlier one. The last is the node's own, for nodes that share a machine.
 pub fn dirs(data_dir: &Path) -> [PathBuf; 3] {

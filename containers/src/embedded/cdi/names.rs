@@ -2,19 +2,24 @@
 
 use std::collections::HashSet;
 
-use super::CdiError;
 use crate::runtime::ContainerConfig;
 
 /// Device plug-ins named their devices in annotations before the CRI had a field for them.
 const ANNOTATION_PREFIX: &str = "cdi.k8s.io/";
 
+#[derive(Debug, thiserror::Error)]
+#[error("failed to parse CDI device annotations: invalid CDI device name {name:?}")]
+pub struct InvalidAnnotation {
+    name: String,
+}
+
 /// The devices of a container, each once.
-pub fn requested(container: &ContainerConfig) -> Result<Vec<String>, CdiError> {
+pub fn requested(container: &ContainerConfig) -> Result<Vec<String>, InvalidAnnotation> {
     let mut names: Vec<&str> = container.cdi_devices.iter().map(String::as_str).collect();
     let lists = container.annotations.iter().filter(|(key, _)| key.starts_with(ANNOTATION_PREFIX));
     for name in lists.flat_map(|(_, list)| list.split(',')) {
         if !name.split_once('=').is_some_and(|(kind, device)| is_kind(kind) && is_device(device)) {
-            return Err(CdiError::InvalidAnnotation { name: name.to_owned() });
+            return Err(InvalidAnnotation { name: name.to_owned() });
         }
         names.push(name);
     }

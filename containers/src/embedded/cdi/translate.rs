@@ -5,7 +5,7 @@ use std::{fs, io, path::Path};
 use super::file::{Edits, Mount, Node};
 use crate::embedded::{
     edits::{DeviceEdits, DeviceMount, DeviceNode, DeviceProblem, Hook, InvalidPermissions, parse_permissions},
-    failure::describe,
+    os_error::describe,
 };
 
 /// The options of a bind mount that have an effect, or name a default.

@@ -19,27 +19,10 @@ use super::{
 };
 use crate::embedded::{
     child::Report,
-    failure::{LaunchContext, LaunchError, describe},
+    failure::{CommandError, LaunchContext, LaunchError},
+    os_error::describe,
     seccomp, signals,
 };
-
-/// Why a container's command cannot be executed. The messages are runc's.
-#[derive(Debug, thiserror::Error)]
-pub enum CommandError {
-    #[error("no command specified")]
-    Empty,
-    #[error("argument {argument:?} contains a nul byte")]
-    NulInArgument { argument: String },
-    /// The value may be a secret, so the error has only the name.
-    #[error("invalid environment variable {name:?}: contains nul byte (\\x00)")]
-    NulInVariable { name: String },
-    #[error("exec: {program:?}: stat {program}: no such file or directory")]
-    NoSuchFile { program: String },
-    #[error("exec: {program:?}: executable file not found in $PATH")]
-    NotInPath { program: String },
-    #[error("exec: {program:?}: {}", describe(&(*.errno).into()))]
-    NotExecutable { program: String, errno: Errno },
-}
 
 pub struct Command<'a> {
     process: &'a Process,

@@ -23,7 +23,6 @@ use nix::{
     unistd::{Pid, fchdir, setsid},
 };
 
-pub use self::command::CommandError;
 pub use self::streams::InnerStreams;
 use self::{
     command::Command,

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use oci_spec::runtime::LinuxSeccomp;
 use serde_json::{Value, json};
 
-use super::SeccompError;
+use super::error::SeccompError;
 
 /// The calls that every container may make, by subject. Names that the architecture does not have are ignored.
 const ALLOWED: [&str; 12] = [

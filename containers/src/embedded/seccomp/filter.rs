@@ -7,7 +7,7 @@ use seccompiler::{
     BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter, SeccompRule, TargetArch,
 };
 
-use super::SeccompError;
+use super::error::SeccompError;
 
 /// Builds one filter: `action` for the calls, `otherwise` for all others. Ignores names that `number` does not know, as
 /// libseccomp does.

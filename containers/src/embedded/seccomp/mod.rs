@@ -1,6 +1,7 @@
 //! Which system calls a container may make: compiles a profile of the runtime specification to filters for the kernel.
 
 mod default;
+mod error;
 mod filter;
 mod install;
 #[cfg(not(target_arch = "x86_64"))]
@@ -16,24 +17,9 @@ use serde_json::Value;
 use self::single_architecture::filters_by_architecture;
 #[cfg(target_arch = "x86_64")]
 use self::x86_64::filters_by_architecture;
-pub use self::{default::profile as default_profile, install::install};
+pub use self::{default::profile as default_profile, error::SeccompError, install::install};
 
 const EPERM: u32 = 1;
-
-/// Why a profile cannot be compiled.
-#[derive(Debug, thiserror::Error)]
-pub enum SeccompError {
-    #[error(transparent)]
-    Syntax(#[from] serde_json::Error),
-    #[error("`includes` and `excludes` are extensions of Docker and not supported")]
-    DockerExtension,
-    #[error("SCMP_ACT_NOTIFY is not supported")]
-    NotifyAction,
-    #[error(transparent)]
-    ArgumentIndex(std::num::TryFromIntError),
-    #[error(transparent)]
-    Compile(#[from] seccompiler::BackendError),
-}
 
 /// Parses a profile of the runtime specification.
 ///

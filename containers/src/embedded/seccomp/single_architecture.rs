@@ -5,7 +5,7 @@ use std::str::FromStr;
 use oci_spec::runtime::{LinuxSeccomp, LinuxSyscall};
 use seccompiler::{BpfProgram, SeccompAction};
 
-use super::{SeccompError, filter::filter};
+use super::{error::SeccompError, filter::filter};
 
 /// Builds the filter for programs of the machine's own architecture. Programs of others are killed.
 pub fn filters_by_architecture(

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use oci_spec::runtime::{Arch, LinuxSeccomp, LinuxSyscall};
 use seccompiler::{BpfProgram, SeccompAction, sock_filter};
 
-use super::{SeccompError, filter::filter};
+use super::{error::SeccompError, filter::filter};
 
 /// `AUDIT_ARCH_I386` (linux/audit.h).
 const I386: u32 = 0x4000_0003;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{ConfigurationError, inputs::HostInfo};
+use super::{error::ConfigurationError, inputs::HostInfo};
 use crate::runtime::ContainerSecurity;
 
 const DEFAULT_CAPABILITIES: [&str; 14] = [

@@ -8,7 +8,7 @@ use std::{
 
 use serde_json::{Value, json};
 
-use super::{ConfigurationError, inputs::HostInfo};
+use super::{error::ConfigurationError, inputs::HostInfo};
 use crate::embedded::edits::{DeviceEdits, DeviceNode};
 
 /// The edits override the pod's own mounts, as in containerd. Their variables and groups are in the process already.

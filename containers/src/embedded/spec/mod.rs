@@ -3,11 +3,12 @@
 
 mod capabilities;
 mod devices;
+mod error;
 mod inputs;
 mod mounts;
 mod resources;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde_json::{Value, json};
 
@@ -18,6 +19,7 @@ use self::{
 };
 pub use self::{
     capabilities::{capability_number, verify},
+    error::ConfigurationError,
     inputs::{Device, HostInfo, SandboxFiles},
     mounts::root_flags,
 };
@@ -30,25 +32,6 @@ use crate::{protected_paths, runtime::MountPropagation};
 const DEFAULT_PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 const DEFAULT_TERMINAL: &str = "TERM=xterm";
-
-/// Why a container cannot run on this machine as it is specified.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ConfigurationError {
-    #[error("no command specified")]
-    NoCommand,
-    #[error("unknown capability {name:?}")]
-    UnknownCapability { name: String },
-    #[error(
-        "capability MKNOD cannot be added: this kernel cannot filter devices (CONFIG_CGROUP_BPF), so only a privileged \
-         container may make device nodes"
-    )]
-    MknodNeedsDeviceFilter,
-    #[error(
-        "this kernel cannot filter devices (CONFIG_CGROUP_BPF), so the device {} must be writable and in /dev",
-        .path.display()
-    )]
-    DeviceNeedsFilter { path: PathBuf },
-}
 
 /// Builds the content of `config.json`.
 pub fn configuration(

@@ -14,8 +14,8 @@ use super::{
     failure::{RequestError, RequestErrorKind},
     host::{Capabilities, Host, host_and_port},
     login::Login,
-    options::{Proxies, RegistryOptions, use_proxies},
-    tls::{self, CertificateFileError},
+    options::{Proxies, RegistryOptions, SetupError, use_proxies},
+    tls,
 };
 use crate::{image::reference::ImageReference, runtime::RegistryCredentials};
 
@@ -25,18 +25,6 @@ const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// The redirects and challenges of one request.
 const MAX_STEPS: usize = 12;
 const USER_AGENT: &str = concat!("trireme/", env!("CARGO_PKG_VERSION"));
-
-/// Why the node's settings do not give an HTTP client for a host.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum SetupError {
-    #[error(transparent)]
-    Tls(#[from] CertificateFileError),
-    /// The proxy's address may contain a password, so the error has only the name of the variable.
-    #[error("{variable} is not the URL of an HTTP proxy, such as http://proxy:3128")]
-    InvalidProxy { variable: &'static str },
-    #[error("failed to make an HTTP client: {0:?}")]
-    Client(reqwest::Error),
-}
 
 pub(super) struct Request {
     pub method: Method,

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 use reqwest::{ClientBuilder, NoProxy, Proxy};
 pub use trireme_transport::proxies::Proxies;
 
-use super::connection::SetupError;
+use super::tls::CertificateFileError;
 
 /// Where containerd and Docker have a directory of settings for each registry.
 pub const CONFIG_DIRS: [&str; 2] = ["/etc/containerd/certs.d", "/etc/docker/certs.d"];
@@ -40,4 +40,16 @@ pub(super) fn use_proxies(proxies: &Proxies, mut client: ClientBuilder) -> Resul
         client = client.proxy(proxy.no_proxy(NoProxy::from_string(&proxies.exception_list())));
     }
     Ok(client)
+}
+
+/// Why the node's settings do not give an HTTP client for a host.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SetupError {
+    #[error(transparent)]
+    Tls(#[from] CertificateFileError),
+    /// The proxy's address may contain a password, so the error has only the name of the variable.
+    #[error("{variable} is not the URL of an HTTP proxy, such as http://proxy:3128")]
+    InvalidProxy { variable: &'static str },
+    #[error("failed to make an HTTP client: {0:?}")]
+    Client(reqwest::Error),
 }

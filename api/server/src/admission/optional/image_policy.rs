@@ -32,7 +32,7 @@ use crate::{
 
 const AUDIT_PREFIX: &str = "imagepolicywebhook.image-policy.k8s.io/";
 const FAILED_OPEN_ANNOTATION: &str = "alpha.image-policy.k8s.io/failed-open";
-pub const TTL_LIMIT_SECONDS: i64 = 1800;
+const TTL_LIMIT_SECONDS: i64 = 1800;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -96,7 +96,7 @@ fn time_to_live(field: &'static str, seconds: i64, default_seconds: u64) -> Resu
         -1 => Ok(Duration::ZERO),
         0 => Ok(Duration::from_secs(default_seconds)),
         1..=TTL_LIMIT_SECONDS => Ok(Duration::from_secs(seconds.unsigned_abs())),
-        _ => Err(PluginConfigError::ImagePolicyTtl { field }),
+        _ => Err(PluginConfigError::ImagePolicyTtl { field, limit_seconds: TTL_LIMIT_SECONDS }),
     }
 }
 

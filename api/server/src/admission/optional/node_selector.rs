@@ -11,7 +11,7 @@ use trireme_schema::json::Json;
 
 use crate::{
     admission::{
-        config_error::PluginConfigError,
+        config_error::{InvalidSelector, PluginConfigError},
         plugin::{Draft, Plugin, WriteRequest},
     },
     objects::target::TransactionExtras,
@@ -46,12 +46,6 @@ impl NodeSelectors {
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
-}
-
-#[derive(Debug, thiserror::Error)]
-#[error("invalid selector: [{part}]; write labels such as `a=b,c=d`")]
-pub struct InvalidSelector {
-    part: String,
 }
 
 /// Parses a selector such as `a=b,c=d`.

@@ -9,15 +9,11 @@ use trireme_kinds::{
     registry::{Part, Resource},
     status::{Reason, Status},
 };
-use trireme_schema::{
-    json::Json,
-    normalize::{TypeError, normalize},
-    types,
-};
+use trireme_schema::{json::Json, normalize::normalize, types};
 
 use crate::{
     admission::{
-        config_error::PluginConfigError,
+        config_error::{PluginConfigError, TolerationsError},
         config_file::check_type,
         plugin::{Draft, Plugin, WriteRequest},
     },
@@ -54,17 +50,6 @@ impl TolerationLists {
     pub fn is_empty(&self) -> bool {
         self.default.is_empty() && self.allowed.is_empty()
     }
-}
-
-/// Why a list of tolerations in the settings or in an annotation is invalid.
-#[derive(Debug, thiserror::Error)]
-pub enum TolerationsError {
-    #[error(transparent)]
-    Json(#[from] serde_json::Error),
-    #[error(transparent)]
-    Type(#[from] TypeError),
-    #[error("a toleration has no field {0:?}")]
-    UnknownField(String),
 }
 
 fn decode(mut tolerations: Vec<Value>) -> Result<Vec<Value>, TolerationsError> {

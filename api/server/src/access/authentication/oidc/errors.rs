@@ -3,7 +3,6 @@
 use trireme_cel::{CompileError, EvalError};
 use trireme_text::yaml;
 
-use super::file::ISSUERS_LIMIT;
 use crate::http::body::BoxError;
 
 /// A message starts with the path of the wrong field where there is one, so that its line in the file can be found.
@@ -19,8 +18,8 @@ pub enum AuthenticationConfigError {
     AnonymousConditions,
     #[error("jwt[{index}].{error}")]
     Issuer { index: usize, error: IssuerConfigError },
-    #[error("jwt[{index}]: give at most {ISSUERS_LIMIT} issuers, and each only once")]
-    RepeatedOrTooManyIssuers { index: usize },
+    #[error("jwt[{index}]: give at most {limit} issuers, and each only once")]
+    RepeatedOrTooManyIssuers { index: usize, limit: usize },
 }
 
 /// A mistake in one item of `jwt`. Each `path` is relative to that item.

@@ -26,7 +26,7 @@ use crate::{
     watched_file::WatchedFile,
 };
 
-pub(super) const ISSUERS_LIMIT: usize = 64;
+const ISSUERS_LIMIT: usize = 64;
 const KEYS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct AuthenticationFile {
@@ -83,7 +83,7 @@ impl AuthenticationFile {
             let issuer =
                 Issuer::new(&item, algorithms, known).map_err(|error| AuthenticationConfigError::Issuer { index, error })?;
             if issuers.insert(item.issuer.url, Arc::new(issuer)).is_some() || index == ISSUERS_LIMIT {
-                return Err(AuthenticationConfigError::RepeatedOrTooManyIssuers { index });
+                return Err(AuthenticationConfigError::RepeatedOrTooManyIssuers { index, limit: ISSUERS_LIMIT });
             }
         }
         Ok(Self { issuers, anonymous: fields.anonymous, accepted: ExpiringCache::default(), checks: BoundedQueue::new(1) })
