@@ -100,8 +100,8 @@ async fn masters_are_added_and_removed_while_clients_write() {
     // The masters refuse a removal that is repeated after a lost response. The command succeeds all the same.
     let gone = all_five.find("master-5").unwrap();
     let error = client.remove_member(gone.id.0).await.unwrap_err();
-    let refused = error.downcast_ref::<Refused>().and_then(|refused| refused.error.as_ref());
-    assert_eq!(refused, Some(&EtcdError::MemberNotFound), "{error:#}");
+    let named = error.downcast_ref::<Refused>().and_then(|refusal| refusal.error.as_ref());
+    assert_eq!(named, Some(&EtcdError::MemberNotFound), "{error:#}");
     remove_member(&client, &all_five, gone.id.0, &gone.name).await.unwrap();
     let contexts = cluster.kubectl().ok(&["config", "get-contexts", "--output", "name"]);
     assert_eq!(contexts.lines().collect::<Vec<_>>(), ["master-3", "trireme"], "the contexts of removed masters are removed");
