@@ -4,10 +4,9 @@ use std::{collections::BTreeMap, fs, time::Duration};
 
 use serde_json::Value;
 use trireme_admin::{
-    etcd_client::{Endpoint, EtcdClient, Refused},
+    etcd_client::{Endpoint, EtcdClient},
     members::{MemberList, remove_member},
 };
-use trireme_etcd::EtcdError;
 use trireme_tests::{
     cluster::{Cluster, Pods},
     config_maps::{Writers, assert_no_write_lost},
@@ -100,8 +99,7 @@ async fn masters_are_added_and_removed_while_clients_write() {
     // The masters refuse a removal that is repeated after a lost response. The command succeeds all the same.
     let gone = all_five.find("master-5").unwrap();
     let error = client.remove_member(gone.id.0).await.unwrap_err();
-    let named = error.downcast_ref::<Refused>().and_then(|refusal| refusal.error.as_ref());
-    assert_eq!(named, Some(&EtcdError::MemberNotFound), "{error:#}");
+    assert_eq!(error.to_string(), "no member has that id");
     remove_member(&client, &all_five, gone.id.0, &gone.name).await.unwrap();
     let contexts = cluster.kubectl().ok(&["config", "get-contexts", "--output", "name"]);
     assert_eq!(contexts.lines().collect::<Vec<_>>(), ["master-3", "trireme"], "the contexts of removed masters are removed");
