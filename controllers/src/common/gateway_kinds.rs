@@ -25,7 +25,7 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Whether a CRD serves a version. Its schemas are not decoded.
 #[derive(Clone, Debug, Deserialize)]
-#[serde(from = "Outline")]
+#[serde(from = "CrdProjection")]
 pub struct CrdSummary {
     metadata: ObjectMeta,
     bundle_version: String,
@@ -36,27 +36,27 @@ summary_of!(CrdSummary, CustomResourceDefinition);
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Outline {
+struct CrdProjection {
     metadata: ObjectMeta,
-    spec: OutlineSpec,
+    spec: CrdProjectionSpec,
     status: serde_json::Value,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct OutlineSpec {
-    versions: Vec<OutlineVersion>,
+struct CrdProjectionSpec {
+    versions: Vec<CrdProjectionVersion>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct OutlineVersion {
+struct CrdProjectionVersion {
     name: String,
     served: bool,
 }
 
-impl From<Outline> for CrdSummary {
-    fn from(Outline { metadata, spec, status }: Outline) -> Self {
+impl From<CrdProjection> for CrdSummary {
+    fn from(CrdProjection { metadata, spec, status }: CrdProjection) -> Self {
         let mut conditions = status["conditions"].as_array().into_iter().flatten();
         let is_established = conditions.any(|condition| condition["type"] == "Established" && condition["status"] == "True");
         let served = spec.versions.into_iter().filter(|version| version.served && is_established);
