@@ -76,6 +76,21 @@ async fn join(cluster: &Cluster, member: &Member, position: Option<usize>) -> Re
     member.process.start(FailPoints::None)
 }
 
+/// Like [`remove`], but outlasts other faults that leave the group without a quorum.
+async fn remove_with_retries(cluster: &Cluster, member: &Member, position: Option<usize>) -> Result<()> {
+    within(CHANGE_TIMEOUT, &format!("{} is removed", member.name), || remove(cluster, member, position)).await
+}
+
+/// Like [`join`], but outlasts other faults that leave the group without a quorum.
+async fn join_with_retries(cluster: &Cluster, member: &Member, position: Option<usize>) -> Result<()> {
+    within(CHANGE_TIMEOUT, &format!("{} joins", member.name), || async {
+        // An earlier attempt may have added it without getting a response.
+        remove(cluster, member, position).await?;
+        join(cluster, member, position).await
+    })
+    .await
+}
+
 /// Makes a member a voter as soon as it has caught up.
 async fn promote(cluster: &Cluster, member: &Member) -> Result<()> {
     within(CHANGE_TIMEOUT, "a new member gets its vote", || async {
@@ -93,9 +108,9 @@ pub async fn replace(fault: &ActiveFault<'_>) -> Result<()> {
     let cluster = &fault.context.cluster;
     for position in fault.victims.members.iter().copied() {
         let member = &cluster.members[position];
-        remove(cluster, member, Some(position)).await?;
+        remove_with_retries(cluster, member, Some(position)).await?;
         fault.wait(1.0).await;
-        join(cluster, member, Some(position)).await?;
+        join_with_retries(cluster, member, Some(position)).await?;
         promote(cluster, member).await?;
     }
     Ok(())
@@ -105,17 +120,17 @@ pub async fn replace(fault: &ActiveFault<'_>) -> Result<()> {
 pub async fn replace_damaged(cluster: &Cluster, position: usize) -> Result<()> {
     let member = &cluster.members[position];
     member.process.kill().await?;
-    within(CHANGE_TIMEOUT, "a damaged member is removed", || remove(cluster, member, Some(position))).await?;
+    remove_with_retries(cluster, member, Some(position)).await?;
     restore(cluster).await
 }
 
 pub async fn add(fault: &ActiveFault<'_>) -> Result<()> {
     let cluster = &fault.context.cluster;
-    join(cluster, &cluster.spare, None).await?;
+    join_with_retries(cluster, &cluster.spare, None).await?;
     fault.wait(0.5).await;
     promote(cluster, &cluster.spare).await?;
     fault.wait(0.5).await;
-    remove(cluster, &cluster.spare, None).await
+    remove_with_retries(cluster, &cluster.spare, None).await
 }
 
 /// See [`super::exited_members`].
@@ -137,7 +152,7 @@ pub async fn exited_members(cluster: &Cluster) -> Result<Vec<String>> {
 /// # Errors
 /// When that takes too long.
 pub async fn restore(cluster: &Cluster) -> Result<()> {
-    within(CHANGE_TIMEOUT, "the spare member is removed", || remove(cluster, &cluster.spare, None)).await?;
+    remove_with_retries(cluster, &cluster.spare, None).await?;
     for position in cluster.all() {
         let member = &cluster.members[position];
         within(CHANGE_TIMEOUT, "a member belongs to the group again", || restore_member(cluster, position)).await?;

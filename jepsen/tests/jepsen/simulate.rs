@@ -75,6 +75,16 @@ fn two_masters_and_a_tie_breaker_survive_the_loss_of_each_one() {
 }
 
 #[test]
+fn a_member_is_replaced_although_all_masters_are_killed_meanwhile() {
+    let records = records("--seed 1 --masters 3 --faults kill,replace-member,add-member --workloads sets --time 20s");
+    let faults: Vec<_> = records.iter().filter_map(Record::as_fault).collect();
+    let kill = faults.iter().find(|one| one.fault.to_string() == "kill" && one.victims.len() == 3).unwrap();
+    let replacement = faults.iter().find(|one| one.fault.to_string() == "replace-member").unwrap();
+    assert!((replacement.began_us..replacement.ended_us).contains(&kill.began_us), "{faults:?}");
+    assert_eq!(replacement.failure, None);
+}
+
+#[test]
 fn leases_expire_once_the_leadership_has_stopped_moving() {
     outcome("--seed 157 --masters 3 --faults move-leader --workloads leases,sets --no-shrink", 0);
 }
