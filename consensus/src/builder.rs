@@ -313,6 +313,8 @@ impl MemberBuilder {
         Arc::new(MemberMetrics {
             context: self.context.clone(),
             leadership: self.leadership.clone(),
+            contact: self.contact.clone(),
+            election_timeout: self.timing.election_timeout_max,
             applied: self.applied.clone(),
             queues: queues.clone(),
             corruption: self.corruption().clone(),

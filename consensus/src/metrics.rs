@@ -3,6 +3,7 @@
 use std::{
     fmt,
     sync::{Arc, Weak},
+    time::Duration,
 };
 
 use openraft::type_config::async_runtime::watch::WatchReceiver;
@@ -21,7 +22,7 @@ use crate::{
     health::{corruption::alarm::CorruptionRecord, disk_space::DiskSpace, size_limit::SizeLimit},
     leadership::{Leadership, Role},
     raft::applied::Applied,
-    requests::proposals::ProposalQueues,
+    requests::{leader_contact::LeaderContact, proposals::ProposalQueues},
 };
 
 /// Counters of events.
@@ -39,6 +40,9 @@ pub struct MemberCounters {
 pub struct MemberMetrics {
     pub context: MemberContext,
     pub leadership: watch::Receiver<Leadership>,
+    pub contact: LeaderContact,
+    /// A follower has no leader if it has heard nothing for this long. With pre-vote, Raft itself would keep the old one.
+    pub election_timeout: Duration,
     pub applied: watch::Receiver<Applied>,
     pub queues: ProposalQueues,
     pub corruption: Arc<CorruptionRecord>,
@@ -72,13 +76,14 @@ impl Collector for GroupCollector {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
         let Some(member) = self.member.upgrade() else { return Ok(()) };
         let leadership = *member.leadership.borrow();
+        let has_leader = leadership.leader.is_some_and(|leader| !member.contact.is_silent_for(leader, member.election_timeout));
         let committed = member.context.raft.data_metrics().borrow_watched().local_committed.map_or(0, |id| id.index);
         let applied = member.applied.borrow().last_index().unwrap_or(0);
         let pending = member.queues.local.waiting() + member.queues.forward.waiting();
         let size = signed(member.context.state_machine.size_bytes());
         let compacted = signed(member.context.state_machine.compacted_revision().0);
         let mut gauges = vec![
-            ("etcd_server_has_leader", "Whether or not a leader exists.", i64::from(leadership.leader.is_some())),
+            ("etcd_server_has_leader", "Whether or not a leader exists.", i64::from(has_leader)),
             ("etcd_server_is_leader", "Whether or not this member is a leader.", i64::from(leadership.role == Role::Leader)),
             ("etcd_server_is_learner", "Whether or not this member is a learner.", i64::from(leadership.role == Role::Learner)),
             (

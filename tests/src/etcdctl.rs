@@ -69,7 +69,7 @@ impl Etcdctl {
         self.with("CERT", &paths.certificate.to_string_lossy()).with("KEY", &paths.key.to_string_lossy())
     }
 
-    fn command(&self, arguments: &[&str]) -> Command {
+    pub fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new("etcdctl");
         command.args(arguments).envs(self.variables.iter().cloned());
         command

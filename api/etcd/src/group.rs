@@ -108,7 +108,7 @@ pub trait Group: Send + Sync + 'static {
     /// The current term. Must be fast, because every response contains it.
     fn term(&self) -> Term;
 
-    /// The leader that this member knows of. Must be fast.
+    /// The leader that this member knows of, unless the member is cut off from the quorum. Must be fast.
     fn leader(&self) -> Option<u64>;
 
     async fn progress(&self) -> Result<Progress, GroupError>;

@@ -28,6 +28,7 @@ use crate::{
     config::ApiServerConfig,
     console::{Console, ConsoleView},
     conversion::Conversions,
+    disconnects::Disconnects,
     discovery::Discovery,
     first_catch_up::FirstCatchUp,
     flow_schemas::FlowSchemas,
@@ -63,6 +64,7 @@ pub struct ApiServer {
     pub(crate) settings: Settings,
     pub(crate) revoked_nodes: RevokedNodes,
     pub(crate) first_catch_up: FirstCatchUp,
+    pub(crate) disconnects: Disconnects,
     /// Ends the watches. Cancelled when the server stops.
     pub(crate) shutdown: CancellationToken,
     files: WatchedFiles,
@@ -180,6 +182,7 @@ impl ApiServer {
                 console: config.console,
             },
             first_catch_up: FirstCatchUp::default(),
+            disconnects: Disconnects::default(),
             shutdown,
             files: security.files,
         })
@@ -229,6 +232,12 @@ impl ApiServer {
     pub fn catch_up_first(self: Arc<Self>) -> impl Future<Output = ()> {
         self.first_catch_up.begin();
         async move { self.first_catch_up.follow(|| self.objects.catch_up()).await }
+    }
+
+    /// Ends the current watches, and lets the current connections accept no more requests, so that clients connect again and can
+    /// reach another master. Nodes and control loops are not affected.
+    pub fn disconnect_clients(&self) {
+        self.disconnects.request();
     }
 
     /// Whether the watch caches have been filled.

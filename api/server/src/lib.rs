@@ -27,6 +27,7 @@ mod caller;
 mod config;
 mod console;
 mod conversion;
+mod disconnects;
 mod discovery;
 mod expiring_cache;
 mod fairness;

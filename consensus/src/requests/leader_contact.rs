@@ -29,6 +29,11 @@ impl LeaderContact {
 
     /// Whether `leader` was heard once, but not recently.
     pub fn is_silent(&self, leader: MemberId) -> bool {
-        self.last_heard.lock().get(&leader).is_some_and(|heard| heard.elapsed() > self.silent_after)
+        self.is_silent_for(leader, self.silent_after)
+    }
+
+    /// Whether `leader` was heard once, but not within `duration`.
+    pub fn is_silent_for(&self, leader: MemberId, duration: Duration) -> bool {
+        self.last_heard.lock().get(&leader).is_some_and(|heard| heard.elapsed() > duration)
     }
 }

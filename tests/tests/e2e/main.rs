@@ -24,6 +24,7 @@ mod kube_rs;
 mod kubectl;
 mod leftovers;
 mod local_nodes;
+mod lost_quorum;
 mod membership;
 mod migration;
 mod monitoring;

@@ -13,6 +13,8 @@ use trireme_etcd::group::{Alarm, AlarmKind, Group, GroupError, MemberInfo, NewMe
 use trireme_primitives::member::MemberId;
 use trireme_storage::{model::Term, snapshot::SnapshotSource, store::StoreError};
 
+use super::quorum::QuorumMonitor;
+
 /// A member that does not answer within this time is shown as it last described itself.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often, and how many times, the promotion of a new learner is tried.
@@ -31,6 +33,7 @@ struct Description {
 /// The group as one master sees it.
 pub struct EtcdGroup {
     consensus: Arc<Consensus>,
+    quorum: Arc<QuorumMonitor>,
     cluster: String,
     cluster_id: u64,
     /// The last description of each member.
@@ -39,11 +42,11 @@ pub struct EtcdGroup {
 }
 
 impl EtcdGroup {
-    pub fn new(consensus: Arc<Consensus>, cluster_id: &str, shutdown: CancellationToken) -> Self {
+    pub fn new(consensus: Arc<Consensus>, quorum: Arc<QuorumMonitor>, cluster_id: &str, shutdown: CancellationToken) -> Self {
         let mut first = [0; 8];
         first.copy_from_slice(&Sha256::digest(cluster_id)[..8]);
         let number = u64::from_be_bytes(first);
-        Self { consensus, cluster: cluster_id.to_owned(), cluster_id: number, descriptions: Mutex::default(), shutdown }
+        Self { consensus, quorum, cluster: cluster_id.to_owned(), cluster_id: number, descriptions: Mutex::default(), shutdown }
     }
 
     /// Asks every member for its status, and leaves out those that do not answer.
@@ -103,6 +106,9 @@ impl Group for EtcdGroup {
     }
 
     fn leader(&self) -> Option<u64> {
+        if self.quorum.is_cut_off() {
+            return None;
+        }
         self.consensus.leadership_now().leader.map(|leader| leader.0)
     }
 

@@ -10,6 +10,7 @@ mod listeners;
 mod master_leases;
 mod member;
 mod member_marker;
+mod quorum;
 mod resources;
 mod servers;
 mod shared_address;

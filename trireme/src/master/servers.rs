@@ -27,7 +27,7 @@ use trireme_transport::{
     tls::{ClientCertificates, reload_changed},
 };
 
-use super::{certificates::MasterCertificates, etcd_group::EtcdGroup, master_leases, signer};
+use super::{certificates::MasterCertificates, etcd_group::EtcdGroup, master_leases, quorum::QuorumMonitor, signer};
 use crate::{
     parts::{CONSOLE, SCHEDULER, is_enabled},
     process_metrics::ProcessCollector,
@@ -139,13 +139,16 @@ impl Servers {
         let shutdown = CancellationToken::new();
         let background = tasks.spawn(api_server.clone().run(threads.watch_cache.handle().clone(), shutdown.clone()));
         tasks.spawn(shutdown.clone().run_until_cancelled_owned(api_server.clone().catch_up_first()));
+        let quorum = Arc::new(QuorumMonitor::default());
+        tasks.spawn(shutdown.clone().run_until_cancelled_owned(quorum.clone().run(consensus.clone(), api_server.clone())));
         if let Some(console) = console {
             tasks.spawn(shutdown.clone().run_until_cancelled_owned(run_console(console, api_server.clone(), consensus.clone())));
         }
         let api_shutdown = shutdown.child_token();
         let servers = Self { api_server, background, tasks, shutdown, api_tasks: TaskTracker::new(), api_shutdown };
         servers.serve_kubernetes_api(api, &api_tls, threads.node_api.handle());
-        servers.serve_etcd_api(etcd, etcd_tls, consensus, &cluster_id);
+        let group = EtcdGroup::new(consensus.clone(), quorum, &cluster_id, servers.shutdown.clone());
+        servers.serve_etcd_api(etcd, etcd_tls, consensus, group);
         servers
     }
 
@@ -160,12 +163,12 @@ impl Servers {
         }
     }
 
-    fn serve_etcd_api(&self, listener: Listener, tls: Arc<ServerConfig>, consensus: &Arc<Consensus>, cluster_id: &str) {
+    fn serve_etcd_api(&self, listener: Listener, tls: Arc<ServerConfig>, consensus: &Arc<Consensus>, group: EtcdGroup) {
         let api_server = self.api_server.clone();
         let server = EtcdServer::new(EtcdServerConfig {
             store: consensus.clone(),
             leases: consensus.clone(),
-            group: Arc::new(EtcdGroup::new(consensus.clone(), cluster_id, self.shutdown.clone())),
+            group: Arc::new(group),
             random_seed: random_seed(),
             progress_period: PROGRESS_INTERVAL,
             metrics: Arc::new(move || api_server.metrics_text()),

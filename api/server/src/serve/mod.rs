@@ -170,6 +170,7 @@ impl ApiServer {
         Client { peer, context, expires_at }: Client,
         shutdown: CancellationToken,
     ) {
+        let disconnect = self.disconnects.requested_of(context.as_ref());
         let service = tower::ServiceBuilder::new()
             .map_request(move |mut request: http::Request<Incoming>| {
                 request.extensions_mut().insert(ClientAddress(peer));
@@ -223,7 +224,7 @@ impl ApiServer {
         let left = expires_at.and_then(|expires_at| Duration::try_from(expires_at.duration_since(self.objects.now())).ok());
         let age = left.map_or(age, |left| age.min(usable_part(left)));
         let stopping = async {
-            tokio::join!(shutdown.cancelled(), tokio::time::sleep(FIRST_REQUEST_TIMEOUT));
+            tokio::join!(shutdown.run_until_cancelled(disconnect), tokio::time::sleep(FIRST_REQUEST_TIMEOUT));
         };
         let ended = tokio::select! {
             ended = connection.as_mut() => ended,

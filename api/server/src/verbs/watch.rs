@@ -44,11 +44,9 @@ const BATCH_BYTES: usize = 32 * 1024;
 /// resourceVersion are no longer available, the only event is the error 410. Clients list again when they get this error in the
 /// stream, as from `k8s.io/apiserver/pkg/storage/cacher`.
 ///
-/// Nothing ends a running watch when its master is cut off from the majority. The master applies no more changes, so the stream
-/// stays open without events, and its bookmarks repeat the last revision. Until the master has rejoined, the watch ends only at
-/// its timeout, at shutdown, or when the client leaves. It then continues without a gap, or ends with 410 if the missed changes
-/// have been compacted. A new watch without a resourceVersion fails on such a master, because it needs a read barrier. After
-/// 10 s, so does every new watch that only a role allows.
+/// A master that is cut off from the quorum applies no more changes. It ends its watches every few seconds
+/// ([`ApiServer::disconnect_clients`]), again without an error. A new watch without a resourceVersion fails on such a master,
+/// because it needs a read barrier. After 10 s, so does every new watch that only a role allows.
 ///
 /// # Errors
 /// 400 or 422 for invalid parameters, 429 when too many watches are open, 504 for a resourceVersion that this server does not
@@ -97,6 +95,7 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<ApiR
     // The informers of control loops get a bookmark at once. After a change of leader they count as synced only when they have
     // seen the new leader's revision, and a resource without changes sends no other event.
     let first_bookmark = if is_own_loop { Duration::ZERO } else { server.settings.bookmark_period };
+    let disconnect = server.disconnects.requested_of(Some(&request.context));
     let running = RunningWatch {
         server: server.clone(),
         frames,
@@ -107,7 +106,7 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<ApiR
         sent_up_to: from,
         bookmarks: options.bookmarks,
         next_bookmark: Box::pin(sleep(first_bookmark)),
-        end: timeout(duration, server.shutdown.clone().cancelled_owned()).map(drop).boxed(),
+        end: timeout(duration, server.shutdown.clone().run_until_cancelled_owned(disconnect)).map(drop).boxed(),
         is_finished: false,
         _permit: permit,
     };
@@ -196,7 +195,7 @@ struct RunningWatch {
     sent_up_to: Revision,
     bookmarks: Bookmarks,
     next_bookmark: Pin<Box<Sleep>>,
-    /// The timeout, or the shutdown of the server.
+    /// The timeout, the shutdown of the server, or its request to go to another master.
     end: BoxFuture<'static, ()>,
     is_finished: bool,
     _permit: Option<Arc<StreamPermit>>,

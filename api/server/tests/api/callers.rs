@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use http::{Method, Request};
-use http_body_util::Empty;
+use http_body_util::{BodyExt, Empty};
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 use tokio::{io::AsyncReadExt, net::TcpStream};
@@ -265,6 +265,40 @@ async fn a_connection_ends_while_its_certificate_is_still_valid() {
     server.clock.advance(seconds_left() - 15);
     let _has_ended = connect_as_admin(address, &ca).await.read_to_end(&mut Vec::new()).await;
     assert!((1..=5).contains(&seconds_left()), "{} s are left", seconds_left());
+}
+
+#[tokio::test]
+async fn a_disconnect_ends_the_connections_and_watches_of_users_but_not_of_nodes() {
+    let server = TestServer::configured(empty_store(), |config| config.connection_age = Duration::from_secs(3600)).await;
+    let ca = CertificateAuthority::new();
+    let address = server.listen(&ca).await;
+    let watch = async |user, group| {
+        let connector = TlsConnector::from(Arc::new(ca.client_config(user, Some(group))));
+        let stream = TcpStream::connect(address).await.expect("a connection");
+        let stream = connector.connect("localhost".try_into().expect("a name"), stream).await.expect("TLS");
+        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.expect("HTTP");
+        let connection = tokio::spawn(connection);
+        let request = Request::get("/api/v1/services?watch=true&fieldSelector=metadata.name=web").header("host", "localhost");
+        let response =
+            sender.send_request(request.body(Empty::<bytes::Bytes>::new()).expect("a request")).await.expect("a response");
+        assert_eq!(response.status(), 200);
+        (sender, connection, response.into_body())
+    };
+    let (_sender, connection, mut of_user) = watch("admin", "system:masters").await;
+    let (_sender, _, mut of_node) = watch("system:node:a", "system:nodes").await;
+
+    server.api.disconnect_clients();
+    let ended = async {
+        assert!(of_user.frame().await.is_none(), "the watch ends without an error");
+        let _has_ended = connection.await;
+    };
+    tokio::time::timeout(Duration::from_secs(20), ended).await.expect("the watch and its connection end");
+    let (_sender, _, mut later) = watch("admin", "system:masters").await;
+    let service = json!({ "metadata": { "name": "web" }, "spec": { "ports": [{ "port": 80 }] } });
+    assert_eq!(server.post("/api/v1/namespaces/default/services", &service).await.code, 201);
+    for events in [&mut of_node, &mut later] {
+        assert!(events.frame().await.is_some_and(|event| event.is_ok()));
+    }
 }
 
 #[tokio::test]
