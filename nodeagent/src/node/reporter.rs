@@ -6,15 +6,15 @@ use futures::{FutureExt, StreamExt, future::OptionFuture};
 use k8s_openapi::api::core::v1::{Node, NodeCondition, NodeStatus};
 use kube::{
     Api,
-    api::{ListParams, PartialObjectMeta, Patch, PatchParams, PostParams},
+    api::{GetParams, ListParams, PartialObjectMeta, Patch, PatchParams, PostParams},
 };
 use serde_json::json;
 use tokio::{
-    sync::Notify,
+    sync::{Notify, watch},
     time::{Instant, sleep},
 };
 use tokio_util::sync::CancellationToken;
-use trireme_controlloop::{EventKind, Lean, error::is_not_found, jitter::Jitter, object_stream::follow, retry::Retry};
+use trireme_controlloop::{EventKind, Lean, Update, error::is_not_found, jitter::Jitter, object_stream::follow, retry::Retry};
 
 use crate::{
     capacity::{allocatable, machine},
@@ -25,6 +25,7 @@ use crate::{
     },
     node_drivers::{DriverStatus, NodeDrivers},
     pod::admission::NodeView,
+    revision::revision,
 };
 
 /// The shortest time between two status checks, however often the Node changes.
@@ -54,7 +55,8 @@ pub async fn run(agent: Arc<AgentContext>, shutdown: CancellationToken) {
         images: Vec::new(),
         next_report: None,
         jitter: Jitter::new(&agent.config.name, agent.config.seed),
-        must_read: true,
+        must_read: Some(Freshness::Latest),
+        revision: 0,
         has_addresses: false,
         drivers: DriverStatus::default(),
     };
@@ -64,14 +66,17 @@ pub async fn run(agent: Arc<AgentContext>, shutdown: CancellationToken) {
     }
 }
 
-/// Notifies `changed` at each change of the Node.
-async fn watch_node(agent: &AgentContext, changed: &Notify) {
+/// Sends each new revision of the Node to `revisions`. Notifies `changed` if the Node may be gone.
+async fn watch_node(agent: &AgentContext, revisions: &watch::Sender<u128>, changed: &Notify) {
     let config = &agent.config;
     let own = ListParams::default().fields(&format!("metadata.name={}", config.name));
     let updates = follow::<PartialObjectMeta<Node>>(Api::all(agent.client.clone()), own, Retry::new(&config.name, config.seed));
     let mut updates = std::pin::pin!(updates);
-    while updates.next().await.is_some() {
-        changed.notify_one();
+    while let Some(update) = updates.next().await {
+        match update {
+            Update::Present(node) => drop(revisions.send_replace(revision(&node.metadata))),
+            Update::Gone { .. } | Update::Listed => changed.notify_one(),
+        }
     }
 }
 
@@ -108,6 +113,15 @@ async fn renew_lease(agent: &AgentContext, changed: &Notify) {
     }
 }
 
+/// How recent a Node must be when it is read, from the weakest demand to the strongest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Freshness {
+    /// The master responds from its cache. Over a slow link to the leader, it may still take writes but no linearizable reads,
+    /// and a node that was marked as unreachable must be able to correct that.
+    NotOlderThan(u128),
+    Latest,
+}
+
 struct Reporter {
     agent: Arc<AgentContext>,
     nodes: Api<Lean<Node>>,
@@ -116,8 +130,10 @@ struct Reporter {
     /// When the status is written even if nothing has changed. `None` for the next check.
     next_report: Option<Instant>,
     jitter: Jitter,
-    /// Whether the next check must read the Node.
-    must_read: bool,
+    /// `None` unless the next check must read the Node.
+    must_read: Option<Freshness>,
+    /// The revision of the Node that was last read or written.
+    revision: u128,
     /// Whether the stored Node has any.
     has_addresses: bool,
     /// What the stored Node says about the volumes in use and the devices.
@@ -137,10 +153,15 @@ impl Reporter {
         self.agent.recorder.node(&config.name, EventKind::Normal, "Starting", "Starting kubelet.");
         let agent = Arc::clone(&self.agent);
         let changed = Notify::new();
-        tokio::join!(renew_lease(&agent, &changed), watch_node(&agent, &changed), self.update_status(&changed));
+        let (revisions, seen_revision) = watch::channel(0);
+        tokio::join!(
+            renew_lease(&agent, &changed),
+            watch_node(&agent, &revisions, &changed),
+            self.update_status(seen_revision, &changed)
+        );
     }
 
-    async fn update_status(&mut self, changed: &Notify) {
+    async fn update_status(&mut self, mut seen_revision: watch::Receiver<u128>, changed: &Notify) {
         let interval = self.agent.config.status_check_interval;
         let mut pressure = self.agent.pressure.subscribe();
         let mut power_off = pin!(self.agent.config.power_off.clone().cancelled_owned().fuse());
@@ -148,7 +169,11 @@ impl Reporter {
             tokio::select! {
                 // A change comes first, or a check that is due anyway could miss it.
                 biased;
-                () = changed.notified() => self.must_read = true,
+                () = changed.notified() => self.must_read = Some(Freshness::Latest),
+                Ok(()) = seen_revision.changed() => {
+                    let revision = self.revision.max(*seen_revision.borrow_and_update());
+                    self.must_read = self.must_read.max(Some(Freshness::NotOlderThan(revision)));
+                }
                 () = sleep(interval.saturating_sub(MIN_CHECK_PAUSE)) => {}
                 _ = pressure.changed() => {}
                 Some(()) = OptionFuture::from(self.agent.drivers.as_ref().map(|drivers| drivers.host.status_changed.notified())) => {}
@@ -160,7 +185,7 @@ impl Reporter {
                 Ok(Err(error)) => tracing::warn!(node = name, %error, "failed to update the node's status; retrying"),
                 Err(_) => {
                     tracing::warn!(node = name, "timed out while updating the node's status; retrying");
-                    self.must_read = true;
+                    self.must_read = Some(Freshness::Latest);
                 }
             }
             sleep(MIN_CHECK_PAUSE.min(interval)).await;
@@ -193,8 +218,14 @@ impl Reporter {
     /// the control plane sets the conditions of a silent node to Unknown, and only the node itself can change that back.
     async fn check(&mut self) -> Result<(), kube::Error> {
         let is_due = self.next_report.is_none_or(|at| at <= Instant::now());
-        if self.must_read || is_due {
-            match self.nodes.get(&self.agent.config.name).await {
+        if let Some(freshness) = self.must_read.or(is_due.then_some(Freshness::Latest)) {
+            let params = match freshness {
+                Freshness::NotOlderThan(revision) => GetParams::at(&revision.to_string()),
+                Freshness::Latest => GetParams::default(),
+            };
+            // For the next attempt if this one fails. A restored cluster may never reach the revision.
+            self.must_read = Some(Freshness::Latest);
+            match self.nodes.get_with(&self.agent.config.name, &params).await {
                 Err(error) if is_not_found(&error) => {
                     tracing::warn!(node = self.agent.config.name, "the Node object was deleted; registering again");
                     return self.register().await;
@@ -222,14 +253,14 @@ impl Reporter {
 
     /// Takes over the stored Node. What fails is tried again after the next read.
     async fn on_read(&mut self, node: Node) {
-        self.must_read = false;
+        self.must_read = None;
         self.adopt(&node).await;
         if let Some(patch) = allocatable::extended_resources_patch(&node, |name| self.drivers.devices.contains_key(name))
             && let Err(error) =
                 self.nodes.patch_status(&self.agent.config.name, &PatchParams::default(), &Patch::Merge(patch)).await
         {
             tracing::warn!(%error, "failed to make the node's extended resources allocatable; retrying");
-            self.must_read = true;
+            self.must_read = Some(Freshness::Latest);
         }
         self.conditions = node.status.and_then(|status| status.conditions).unwrap_or_default();
     }
@@ -286,6 +317,7 @@ impl Reporter {
 
     /// Takes over the Node's uid, its address ranges, its volumes and what admission needs.
     async fn adopt(&mut self, node: &Node) {
+        self.revision = revision(&node.metadata);
         self.has_addresses = node.status.iter().flat_map(|status| &status.addresses).any(|all| !all.is_empty());
         self.drivers = self.driver_status().0.as_stored_in(node);
         self.agent.node.send_replace(Some(Arc::new(NodeView::new(node, self.agent.allocatable, self.agent.config.max_pods))));
@@ -308,7 +340,7 @@ impl Reporter {
             Ok(()) => drop(self.agent.pod_cidrs.send_replace(Some(cidrs))),
             Err(error) => {
                 tracing::warn!(%error, "failed to set the node's pod address range; retrying");
-                self.must_read = true;
+                self.must_read = Some(Freshness::Latest);
             }
         }
     }

@@ -18,6 +18,7 @@ use crate::{
         desired::{DesiredPod, Presence},
         model,
     },
+    revision::revision,
 };
 
 /// What the publisher must write.
@@ -92,7 +93,7 @@ pub async fn run(agent: Arc<AgentContext>, mut desired: watch::Receiver<DesiredP
             changed = desired.changed() => {
                 if changed.is_err() { return }
                 let newest = Arc::clone(&desired.borrow_and_update().pod);
-                if version(&newest) >= version(&known) {
+                if revision(&newest.metadata) >= revision(&known.metadata) {
                     known = newest;
                 }
             }
@@ -174,10 +175,6 @@ fn with_foreign_conditions(returned: Option<PodStatus>, sent: &PodStatus) -> Pod
         }
     }
     status
-}
-
-fn version(pod: &Pod) -> u128 {
-    pod.metadata.resource_version.as_deref().and_then(|version| version.parse().ok()).unwrap_or(0)
 }
 
 /// The fields of the status that the node agent owns.

@@ -57,6 +57,13 @@ fn traffic_leaves_a_lossy_or_slow_zone_within_ten_seconds() {
     }
 }
 
+/// The first probes take so long that the node is marked as unreachable. Its master still takes writes, but no linearizable reads.
+#[test]
+fn a_zone_that_seemed_lost_when_it_became_slow_serves_its_own_clients() {
+    let delay = fault(BEGIN, 99, json!({ "fault": "delay", "delay": "1070ms", "zone": "b" }));
+    assert_no_failure_from(&Outage::new(1, &[Many], &[delay], 20).run(), Many, BEGIN + 10);
+}
+
 #[test]
 fn a_load_balancer_works_again_soon_after_all_zones_were_cut_off_from_each_other() {
     let cuts = ["a", "b", "c"].map(|zone| fault(BEGIN, 12, json!({ "fault": "partition", "zone": zone })));
