@@ -62,7 +62,6 @@ mod pod_metrics;
 pub mod probe;
 pub mod references;
 pub mod registry;
-mod revision;
 pub mod self_fencing;
 pub mod server;
 pub mod setup;

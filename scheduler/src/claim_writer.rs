@@ -17,13 +17,12 @@ use tokio::sync::Mutex;
 use trireme_controlloop::{
     ObjectKey,
     error::{is_conflict, is_not_found},
-    meta::uid,
+    meta::{revision, uid},
 };
 use trireme_primitives::clock::Clock;
 
 use crate::{
     devices::{
-        claims::version,
         error::ResourceClaimError,
         writes::{ClaimOutcome, ClaimRelease, ClaimRequest, ClaimWrite, ReleaseCause},
     },
@@ -207,7 +206,7 @@ impl ClaimChange<'_> {
     fn note(&mut self, current: Option<&ResourceClaim>) {
         self.is_in_doubt = false;
         if let Some(current) = current {
-            self.outcome = ClaimOutcome::Seen { uid: uid(&current.metadata).to_owned(), version: version(current) };
+            self.outcome = ClaimOutcome::Seen { uid: uid(&current.metadata).to_owned(), version: revision(&current.metadata) };
         }
     }
 

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use trireme_controlloop::{
     Change, ControllerError, Informer, ObjectKey,
     error::{Doing, is_namespace_terminating, is_not_found},
-    meta::{is_deleting, name, uid},
+    meta::{is_deleting, name, revision, uid},
 };
 
 use super::plan::Plan;
@@ -66,7 +66,7 @@ impl SliceWriter {
         writes.slices.retain(|slice, expected| {
             let cached = self.slices.get(&ObjectKey::new(service.namespace.clone(), slice.clone()));
             match expected {
-                ExpectedState::Version(version) => cached.is_none_or(|slice| revision(&slice) < *version),
+                ExpectedState::Version(version) => cached.is_none_or(|slice| revision(&slice.metadata) < *version),
                 ExpectedState::Deleted => cached.is_some_and(|slice| !is_deleting(&slice.metadata)),
             }
         });
@@ -86,7 +86,7 @@ impl SliceWriter {
         let is_own = match (change, writes.slices.get(name(&change.object().metadata))) {
             (Change::Deleted(_), Some(ExpectedState::Deleted)) => true,
             (Change::Added(slice) | Change::Updated { new: slice, .. }, Some(ExpectedState::Version(version))) => {
-                revision(slice) <= *version
+                revision(&slice.metadata) <= *version
             }
             _ => false,
         };
@@ -121,7 +121,9 @@ impl SliceWriter {
         // Create first: an endpoint may be in two slices for a moment, but must not be in none.
         for slice in &plan.create {
             match api.create(&PostParams::default(), slice).await {
-                Ok(created) => self.expect_state(service, name(&created.metadata), ExpectedState::Version(revision(&created))),
+                Ok(created) => {
+                    self.expect_state(service, name(&created.metadata), ExpectedState::Version(revision(&created.metadata)));
+                }
                 Err(failure) if is_namespace_terminating(&failure) => return Ok(()),
                 Err(failure) => return Err(failure).doing(|| format!("creating a slice of {service}")),
             }
@@ -130,7 +132,7 @@ impl SliceWriter {
             let slice_name = name(&slice.metadata);
             let updated = api.replace(slice_name, &PostParams::default(), slice).await;
             let updated = updated.doing(|| format!("updating slice {slice_name} of {service}"))?;
-            self.expect_state(service, slice_name, ExpectedState::Version(revision(&updated)));
+            self.expect_state(service, slice_name, ExpectedState::Version(revision(&updated.metadata)));
         }
         for slice in &plan.delete {
             let slice_name = name(&slice.metadata);
@@ -145,8 +147,4 @@ impl SliceWriter {
         }
         Ok(())
     }
-}
-
-fn revision(slice: &EndpointSlice) -> u64 {
-    slice.metadata.resource_version.as_deref().and_then(|version| version.parse().ok()).unwrap_or(0)
 }

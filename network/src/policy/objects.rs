@@ -19,7 +19,7 @@ use tokio::{
     sync::Notify,
     time::{sleep, timeout},
 };
-use trireme_controlloop::{Change, Informer, Informers, ObjectKey};
+use trireme_controlloop::{Change, Informer, Informers, ObjectKey, meta::revision};
 use trireme_placement::{
     pod_summary::PodSummary,
     traffic::{PeerGroup, PeerSlice, gateway_addresses},
@@ -72,7 +72,7 @@ impl Policies {
             let key = ObjectKey::of(&**object);
             match change {
                 Change::Deleted(_) => own.parsed.lock().remove(&key),
-                _ => own.parsed.lock().insert(key, (version(&object.metadata), Arc::new(Policy::new(object)))),
+                _ => own.parsed.lock().insert(key, (revision(&object.metadata), Arc::new(Policy::new(object)))),
             };
             own.changed.notify_one();
         });
@@ -126,12 +126,8 @@ impl Policies {
     }
 
     fn knows(&self, policy: &PartialObjectMeta<NetworkPolicy>) -> bool {
-        self.parsed.lock().get(&ObjectKey::of(policy)).is_some_and(|(known, _)| *known >= version(&policy.metadata))
+        self.parsed.lock().get(&ObjectKey::of(policy)).is_some_and(|(known, _)| *known >= revision(&policy.metadata))
     }
-}
-
-fn version(metadata: &kube::api::ObjectMeta) -> u64 {
-    metadata.resource_version.as_ref().and_then(|version| version.parse().ok()).unwrap_or_default()
 }
 
 fn is_unsupported(error: &kube::Error) -> bool {

@@ -14,7 +14,9 @@ use tokio::{
     time::{Instant, sleep},
 };
 use tokio_util::sync::CancellationToken;
-use trireme_controlloop::{EventKind, Lean, Update, error::is_not_found, jitter::Jitter, object_stream::follow, retry::Retry};
+use trireme_controlloop::{
+    EventKind, Lean, Update, error::is_not_found, jitter::Jitter, meta::revision, object_stream::follow, retry::Retry,
+};
 
 use crate::{
     capacity::{allocatable, machine},
@@ -25,7 +27,6 @@ use crate::{
     },
     node_drivers::{DriverStatus, NodeDrivers},
     pod::admission::NodeView,
-    revision::revision,
 };
 
 /// The shortest time between two status checks, however often the Node changes.
@@ -67,7 +68,7 @@ pub async fn run(agent: Arc<AgentContext>, shutdown: CancellationToken) {
 }
 
 /// Sends each new revision of the Node to `revisions`. Notifies `changed` if the Node may be gone.
-async fn watch_node(agent: &AgentContext, revisions: &watch::Sender<u128>, changed: &Notify) {
+async fn watch_node(agent: &AgentContext, revisions: &watch::Sender<u64>, changed: &Notify) {
     let config = &agent.config;
     let own = ListParams::default().fields(&format!("metadata.name={}", config.name));
     let updates = follow::<PartialObjectMeta<Node>>(Api::all(agent.client.clone()), own, Retry::new(&config.name, config.seed));
@@ -118,7 +119,7 @@ async fn renew_lease(agent: &AgentContext, changed: &Notify) {
 enum Freshness {
     /// The master responds from its cache. Over a slow link to the leader, it may still take writes but no linearizable reads,
     /// and a node that was marked as unreachable must be able to correct that.
-    NotOlderThan(u128),
+    NotOlderThan(u64),
     Latest,
 }
 
@@ -133,7 +134,7 @@ struct Reporter {
     /// `None` unless the next check must read the Node.
     must_read: Option<Freshness>,
     /// The revision of the Node that was last read or written.
-    revision: u128,
+    revision: u64,
     /// Whether the stored Node has any.
     has_addresses: bool,
     /// What the stored Node says about the volumes in use and the devices.
@@ -161,7 +162,7 @@ impl Reporter {
         );
     }
 
-    async fn update_status(&mut self, mut seen_revision: watch::Receiver<u128>, changed: &Notify) {
+    async fn update_status(&mut self, mut seen_revision: watch::Receiver<u64>, changed: &Notify) {
         let interval = self.agent.config.status_check_interval;
         let mut pressure = self.agent.pressure.subscribe();
         let mut power_off = pin!(self.agent.config.power_off.clone().cancelled_owned().fuse());

@@ -9,7 +9,7 @@ use kube::{
 };
 use serde_json::{Map, Value, json};
 use tokio::{sync::watch, time::Instant};
-use trireme_controlloop::{Lean, error::is_conflict};
+use trireme_controlloop::{Lean, error::is_conflict, meta::revision};
 
 use crate::{
     context::AgentContext,
@@ -18,7 +18,6 @@ use crate::{
         desired::{DesiredPod, Presence},
         model,
     },
-    revision::revision,
 };
 
 /// What the publisher must write.

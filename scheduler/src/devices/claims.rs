@@ -22,11 +22,6 @@ pub fn is_same_allocation(left: &AllocationResult, right: &AllocationResult) -> 
     left.node_selector == right.node_selector && results(left).iter().map(identity).eq(results(right).iter().map(identity))
 }
 
-/// Trireme's resourceVersions are revisions of one store, so they can be compared. Zero for a claim that is not created yet.
-pub fn version(claim: &ResourceClaim) -> u64 {
-    claim.metadata.resource_version.as_deref().and_then(|text| text.parse().ok()).unwrap_or(0)
-}
-
 /// The uid of the pod for whose extended resources the scheduler has made the claim.
 pub fn extended_owner(claim: &ResourceClaim) -> Option<&str> {
     annotation(&claim.metadata, EXTENDED_RESOURCE_CLAIM).filter(|value| *value == "true")?;

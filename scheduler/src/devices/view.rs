@@ -10,12 +10,12 @@ use jiff::Timestamp;
 use k8s_openapi::api::resource::v1::{AllocationResult, DeviceClass, ResourceClaim};
 use trireme_controlloop::{
     ObjectKey,
-    meta::{is_deleting, name},
+    meta::{is_deleting, name, revision},
 };
 use trireme_placement::resource_claims::{MAX_CONSUMERS, consumers, is_reserved_for};
 
 use super::{
-    claims::{allocation, extended_owner, is_same_allocation, version},
+    claims::{allocation, extended_owner, is_same_allocation},
     inventory::Inventory,
     selectors::SelectorCache,
     writes::{ClaimOutcome, ClaimWrite},
@@ -146,7 +146,7 @@ impl DeviceView {
         let before: Vec<AllocationResult> = entry.iter().flat_map(ClaimEntry::counted).cloned().collect();
         change(&mut entry);
         if let Some(entry) = &mut entry {
-            let observed = version(&entry.claim);
+            let observed = revision(&entry.claim.metadata);
             entry.writers.retain(|_, written| written.is_none_or(|written| written > observed));
             if entry.writers.is_empty() && observed >= entry.written_version {
                 entry.assumed = None;
@@ -171,7 +171,7 @@ impl DeviceView {
     /// Returns whether devices may have become free, as the following functions do.
     pub fn observe_claim(&mut self, claim: Arc<ResourceClaim>) -> bool {
         let key = ObjectKey::of(&*claim);
-        self.newest_version = self.newest_version.max(version(&claim));
+        self.newest_version = self.newest_version.max(revision(&claim.metadata));
         self.unindex_extended(&key);
         if let Some(owner) = extended_owner(&claim)
             && !is_deleting(&claim.metadata)
