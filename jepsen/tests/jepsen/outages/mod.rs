@@ -61,7 +61,9 @@ fn traffic_leaves_a_lossy_or_slow_zone_within_ten_seconds() {
 #[test]
 fn a_zone_that_seemed_lost_when_it_became_slow_serves_its_own_clients() {
     let delay = fault(BEGIN, 99, json!({ "fault": "delay", "delay": "1070ms", "zone": "b" }));
-    assert_no_failure_from(&Outage::new(1, &[Many], &[delay], 20).run(), Many, BEGIN + 10);
+    let timeline = Outage::new(1, &[Many], &[delay], 20).run();
+    assert!(timeline.has_logged("other nodes can no longer reach this node's machine"), "the delay made no node seem lost");
+    assert_no_failure_from(&timeline, Many, BEGIN + 10);
 }
 
 #[test]

@@ -71,6 +71,8 @@ impl Outage {
             "--scenario",
             "scenario.yaml",
             "--json",
+            "--output",
+            "logs",
             "--seed",
             &self.seed.to_string(),
         ]);
@@ -79,7 +81,9 @@ impl Outage {
         let timeline: Value = serde_json::from_slice(&output.stdout).unwrap();
         let warnings = timeline["warnings"].to_string();
         assert!(!warnings.contains("panicked") && !warnings.contains("runs twice"), "{self:?}: {warnings}");
-        Timeline(timeline["seconds"].as_array().unwrap().clone())
+        let files = fs::read_dir(directory.path().join("logs")).unwrap();
+        let logs = files.map(|file| fs::read_to_string(file.unwrap().path()).unwrap()).collect();
+        Timeline { seconds: timeline["seconds"].as_array().unwrap().clone(), logs }
     }
 }
 
@@ -90,20 +94,28 @@ pub fn fault(at: u64, seconds: u64, mut fields: Value) -> Value {
     fields
 }
 
-pub struct Timeline(Vec<Value>);
+pub struct Timeline {
+    seconds: Vec<Value>,
+    /// One for each machine.
+    logs: Vec<String>,
+}
 
 impl Timeline {
+    pub fn has_logged(&self, text: &str) -> bool {
+        self.logs.iter().any(|log| log.contains(text))
+    }
+
     /// For each second, to the workload's cluster IP and to its load balancer together.
     pub fn failed_requests(&self, workload: Workload) -> Vec<u64> {
         let count = |second: &Value, kind: &str| second["failedRequests"][format!("{}/{kind}/app", workload.name())].as_u64();
-        self.0.iter().map(|second| count(second, "service").unwrap() + count(second, "loadbalancer").unwrap_or(0)).collect()
+        self.seconds.iter().map(|second| count(second, "service").unwrap() + count(second, "loadbalancer").unwrap_or(0)).collect()
     }
 
     /// The names of the workload's running pods, with their nodes.
     pub fn pods(&self, workload: Workload, second: u64) -> Vec<(&str, &str)> {
         // The pod `app` only brings an image to its node.
         let prefix = format!("{}/app-", workload.name());
-        let all = self.0[second as usize]["runningPods"].as_object().unwrap();
+        let all = self.seconds[second as usize]["runningPods"].as_object().unwrap();
         all.iter().filter_map(|(pod, node)| Some((pod.strip_prefix(&prefix)?, node.as_str().unwrap()))).collect()
     }
 
@@ -115,11 +127,11 @@ impl Timeline {
 
     /// How many pods too few were running, summed over all seconds.
     pub fn missing_pod_seconds(&self, workload: Workload, replicas: usize) -> u64 {
-        (0..self.0.len() as u64).map(|second| replicas.saturating_sub(self.pods(workload, second).len()) as u64).sum()
+        (0..self.seconds.len() as u64).map(|second| replicas.saturating_sub(self.pods(workload, second).len()) as u64).sum()
     }
 
     pub fn ready_replicas(&self, workload: Workload, second: u64) -> Option<u64> {
         let kind = if workload == Workload::State { "statefulset" } else { "deployment" };
-        self.0[second as usize]["replicas"][format!("{}/{kind}/app", workload.name())]["ready"].as_u64()
+        self.seconds[second as usize]["replicas"][format!("{}/{kind}/app", workload.name())]["ready"].as_u64()
     }
 }
