@@ -1,6 +1,6 @@
 //! Runs one case: creates its pod, takes its steps, and collects the lines of its response.
 
-use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf, process::Stdio, time::Duration};
+use std::{env, fs, os::unix::fs::PermissionsExt, path::PathBuf, process::Stdio, time::Duration};
 
 use http::Method;
 use regex::Regex;
@@ -225,7 +225,8 @@ impl Run<'_> {
         command
             .env("KUBELET_DIR", &self.context.node.kubelet_dir)
             .env("NODE_PROCESS", self.context.node.process_id().to_string());
-        command.env("TOOLS", case::dir().join("tools")).env("PYTHON", cache::dir().join("python/bin/python"));
+        let python = env::var_os("TRIREME_PYTHON").unwrap_or_else(|| cache::dir().join("python/bin/python").into());
+        command.env("TOOLS", case::dir().join("tools")).env("PYTHON", python);
         command.env("POD_IP", self.seen().pod["status"]["podIP"].as_str().unwrap_or_default());
         command.stdin(Stdio::null()).kill_on_drop(true);
         command

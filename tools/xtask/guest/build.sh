@@ -1,6 +1,6 @@
 # The guest's kernel, and its disk with Debian 12.
 packages=(apparmor busybox-static ca-certificates containernetworking-plugins crun curl dbus docker-registry iproute2 kmod
-  kubernetes-client openssl procps runc systemd systemd-sysv udev user-mode-linux
+  kubernetes-client openssl procps python3 runc systemd systemd-sysv udev user-mode-linux
   e2fsprogs nfs-common nfs-ganesha nfs-ganesha-vfs netbase open-iscsi tgt)
 mmdebstrap --quiet --variant=minbase --include="${packages[*]}" bookworm root
 mv root/usr/bin/linux.uml linux

@@ -20,11 +20,25 @@ const GO_PACKAGE: &str = "go-nocgo=1.26";
 pub fn install_python_packages() -> Result<()> {
     let installed = workspace::install_once(&workspace::cache()?.join("python"), PYTHON_PACKAGES, |dir| {
         process::run(Command::new("python3").args(["-m", "venv"]).arg(dir))?;
-        let pip = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps"];
-        let packages = PYTHON_PACKAGES.lines().filter(|line| !line.starts_with('#'));
-        process::run(Command::new(dir.join("bin/python")).args(pip).args(packages))
+        process::run(&mut pip_install(dir))
     });
     installed.context("cannot install the Python packages for tests; they need Python 3.11 or later")
+}
+
+/// Puts the same packages into `dir`, for a Python of another version than this machine's.
+pub fn install_python_packages_for(version: &str, dir: &Path) -> Result<()> {
+    install_python_packages()?;
+    workspace::install_once(dir, &format!("{version} {PYTHON_PACKAGES}"), |dir| {
+        let mut pip = pip_install(&workspace::cache()?.join("python"));
+        process::run(pip.args(["--only-binary", ":all:", "--python-version", version, "--target"]).arg(dir))
+    })
+}
+
+fn pip_install(environment: &Path) -> Command {
+    let mut pip = Command::new(environment.join("bin/python"));
+    pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps"]);
+    pip.args(PYTHON_PACKAGES.lines().filter(|line| !line.starts_with('#')));
+    pip
 }
 
 /// Makes a virtual environment with moto's server and boto3.

@@ -13,12 +13,16 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 
-use crate::{packages, process, workspace};
+use crate::{clients, packages, process, workspace};
 
 const BUILD_SCRIPT: &str = include_str!("../guest/build.sh");
 const SWAP_BYTES: u64 = 512 << 20;
 const KERNEL_ARGUMENTS: &str = "mem=3G root=/dev/ubda rw apparmor=1 security=apparmor quiet systemd.show_status=0 \
                                 systemd.default_timeout_start_sec=600 con=null con0=null,fd:1";
+/// Debian 12's. The guest cannot use this machine's virtual environment, whose interpreter is not in the cache.
+const PYTHON_VERSION: &str = "3.11";
+/// The directory in the cache with the packages for the guest's Python.
+const PYTHON_PACKAGES: &str = "guest-python";
 /// A command that ends with this code runs again after a reboot, with the disk as it left it.
 const REBOOT: &str = "75";
 /// Its one processor is slow.
@@ -39,6 +43,7 @@ pub struct GuestArgs {
 pub fn run(args: &GuestArgs) -> Result<()> {
     let guest = workspace::cache()?.join("guest");
     workspace::install_once(&guest, BUILD_SCRIPT, build).context("cannot build the guest")?;
+    clients::install_python_packages_for(PYTHON_VERSION, &workspace::cache()?.join(PYTHON_PACKAGES))?;
     if args.command.is_empty() {
         return Ok(());
     }
@@ -109,6 +114,7 @@ fn script(command: &[String]) -> Result<String> {
         writeln!(script, "mkdir -p {0}; busybox mount -t hostfs -o {0} host {0}", quote(&dir.to_string_lossy()))?;
     }
     writeln!(script, "export XDG_CACHE_HOME={}", quote(&cache.parent().unwrap_or(&cache).to_string_lossy()))?;
+    writeln!(script, "export TRIREME_PYTHON=python3 PYTHONPATH={}", quote(&cache.join(PYTHON_PACKAGES).to_string_lossy()))?;
     let defaults = GUEST_SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned()));
     let inherited = env::vars().filter(|(name, _)| name.starts_with("TRIREME_"));
     for (name, value) in defaults.into_iter().chain(inherited) {
